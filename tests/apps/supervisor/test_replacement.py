@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from awa.apps.supervisor.policy import Policy
-from awa.apps.supervisor.replacement import Replacement
+from awa.apps.supervisor.replacement import NO_SUCCESSOR, Cause, Replacement
 from awa.apps.worker.support.lifetime import Lifetime
 from awa.apps.worker.support.status import QueueStatus, WorkerStatus
 
@@ -47,6 +47,15 @@ class Scene:
         self.now_s += seconds
         cause = await self.replacement.check(status, is_spare_taken=is_spare_taken)
         return cause and cause.code
+
+    async def fail_successor(self, failure: str) -> None:
+        successor = Mock(
+            start=AsyncMock(return_value=False),
+            is_starting=False,
+            failed_on_database=failure == "database",
+            received={failure: True},
+        )
+        assert not await self.replacement.wait_for_start(successor, Cause("any", "is replaced"))
 
     @property
     def waivers(self) -> list[bool]:
@@ -117,15 +126,58 @@ async def test_only_the_job_limit_yields_and_only_for_free_slots(
     assert caplog.text.count("takes no new jobs") == is_logged
 
 
-@pytest.mark.parametrize(
-    ("older", "cause", "logged"),
-    [(3, "max_jobs", "the limit of old processes yields"), (6, None, "takes no new jobs")],
-)
-async def test_job_limit_of_one_never_yields(scene, caplog, older, cause, logged):
+@pytest.mark.parametrize("older", [3, 6])
+async def test_job_limit_of_one_never_yields(scene, caplog, older):
     scene.replacement = Replacement(scene.process, scene.older, Policy(isolates_jobs=True))
     scene.set([1] * older, "max_jobs")
-    assert [await scene.after(seconds, status_of(1)) for seconds in (0, 5)] == [None, cause]
-    assert (scene.waivers, logged in caplog.text) == ([], True)
+    assert [await scene.after(seconds, status_of(1)) for seconds in (0, 5, 600)] == [None] * 3
+    assert (scene.waivers, caplog.text.count("takes no new jobs")) == ([], 1)
+    assert scene.process.note_wait.await_args.kwargs == {"claims": False}
+
+
+async def test_hung_handlers_get_no_further_processes_if_processes_are_recycled(scene):
+    scene.replacement = Replacement(scene.process, scene.older, Policy(is_recycled=True))
+    scene.set([1] * 3)
+    for seconds in (0, 60, 60):
+        assert await scene.after(seconds, status_of(1, lost=1)) is None
+    cause = await scene.replacement.check(status_of(1, abandoned=100), is_spare_taken=False)
+    assert "limit of 3 old processes" in cause.obstacle
+
+
+@pytest.mark.parametrize(
+    ("limit", "status", "failure", "ends_first"),
+    [
+        ("max_jobs", status_of(0), "other", True),
+        ("max_memory", status_of(0), "port_taken", True),
+        ("suspect", status_of(0), "other", True),
+        ("max_memory", status_of(1), "port_taken", False),
+        ("max_memory", status_of(0), "database", False),
+        (None, status_of(0, lost=1), "other", False),
+        (None, status_of(0, lost=1), "port_taken", True),
+        (None, status_of(0, lost=10), "other", True),
+        (None, status_of(0, abandoned=10), "other", False),
+        (None, status_of(0, abandoned=10), "port_taken", True),
+        (None, status_of(1, abandoned=100), "other", True),
+    ],
+)
+async def test_failed_successor_ends_a_process_that_is_spent_or_in_its_way(
+    scene, limit, status, failure, ends_first
+):
+    scene.set([], limit)
+    await scene.after(0, status)
+    assert await scene.after(60, status)
+    await scene.fail_successor(failure)
+    cause = await scene.replacement.check(status, is_spare_taken=False)
+    assert (cause and cause.obstacle) == (NO_SUCCESSOR if ends_first else None)
+
+
+async def test_successors_are_tried_at_growing_intervals_beside_a_long_job(scene):
+    scene.set([], "max_memory")
+    for pause_s in (5, 10, 20, 40, 60, 60):
+        await scene.fail_successor("other")
+        assert await scene.after(pause_s - 1, status_of(1)) is None
+        assert await scene.after(1, status_of(1)) == "max_memory"
+        assert scene.process.note_wait.await_args.kwargs == {"claims": False}
 
 
 async def test_job_limit_yields_while_an_old_process_has_the_spare_connections(

@@ -23,6 +23,7 @@ from awa.apps.supervisor.health import serve_health
 from awa.apps.supervisor.link import SupervisorLink
 from awa.apps.supervisor.policy import Policy
 from awa.apps.supervisor.supervisor import StartFailed, Stopped, Supervisor
+from awa.apps.worker.support.exceptions import is_port_taken
 from awa.core.errors import AwaError
 from awa.core.units.formatting import describe_exit, quantity
 from awa.toolkit.cli import suggestions
@@ -63,7 +64,7 @@ def supervise(
     reload: bool = False,
     burst: bool = False,
     maintenance_apart: bool = False,
-    isolates_jobs: bool = False,
+    policy: Policy | None = None,
 ) -> None:
     """Run worker processes until a signal. Raises the error of a worker that can't start.
 
@@ -71,7 +72,6 @@ def supervise(
     """
     out = Output(as_json=options.as_json)
     suggestions.pass_on()
-    policy = Policy(isolates_jobs=isolates_jobs)
     supervisor = Supervisor(
         _command(options), processes, policy, maintenance_apart=maintenance_apart
     )
@@ -106,6 +106,8 @@ def report_errors(link: SupervisorLink, *, debug: bool) -> Iterator[None]:
         warn_if_script_failed()  # it may be the cause
         if debug:
             traceback.print_exception(error, file=sys.stderr)
+        if is_port_taken(error):
+            link.send("port_taken", True)
         report = describe(error)
         link.send("failed", asdict(report))
         raise typer.Exit(report.status) from None

@@ -38,6 +38,7 @@ from awa.apps.commands.worker_list import list_processes
 from awa.apps.commands.worker_replies import limit_lifetime, replies
 from awa.apps.fleet.fleet import Fleet
 from awa.apps.supervisor.link import CONFIG_VARIABLE, STAND_IN, ProcessConfig, SupervisorLink
+from awa.apps.supervisor.policy import Policy
 from awa.apps.worker.support.options import (
     MAX_WORKERS_MAX,
     OtherQueues,
@@ -240,7 +241,7 @@ def run(
                 reload=reload,
                 burst=burst,
                 maintenance_apart=has_both,
-                isolates_jobs=max_jobs_per_process == 1,
+                policy=Policy(isolates_jobs=max_jobs_per_process == 1, is_recycled=any(limits)),
             )
         return
     role_names = link.config.roles(role_names)

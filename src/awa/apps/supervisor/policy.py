@@ -20,7 +20,10 @@ class Policy:
     waiver_s: float = 60.0
     """The job limit yields for this long. Then the process tries again to finish its jobs."""
     isolates_jobs: bool = False
-    """The job limit is 1. Jobs may rely on that, so `draining_max_processes` yields instead."""
+    """The job limit is 1. Jobs may rely on that, so it never yields."""
+    is_recycled: bool = False
+    """There is a job or memory limit. The host's memory is then sized for
+    `draining_max_processes`, so hung handlers get no further processes."""
     backoff_s: float = 1.0
     backoff_max_s: float = 60.0
     stable_after_s: float = 60.0

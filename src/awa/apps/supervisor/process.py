@@ -20,13 +20,16 @@ from awa.apps.supervisor.forks import Fork, start_process
 from awa.apps.supervisor.link import KILL_AFTER_S, MAINTENANCE, ProcessConfig
 from awa.apps.worker.attempts.starts import new_file, read_runtimes, read_starts
 from awa.apps.worker.support.status import WorkerStatus
+from awa.core.errors import DatabaseError, SchemaNotMigrated
 from awa.core.telemetry.metrics import Family
+from awa.core.units.formatting import describe_exit
 
 MESSAGE_MAX_BYTES: Final = 64 * 1024 * 1024
 LAST_MESSAGES_S: Final = 1.0
 REPLY_TIMEOUT_S: Final = 2.0
 # A process that is about to be killed has this long to report its running jobs.
 LAST_REPLY_S: Final = 0.5
+DATABASE_ERRORS: Final = (DatabaseError.code, SchemaNotMigrated.code)
 
 _STATUS: Final = TypeAdapter(WorkerStatus)
 
@@ -97,6 +100,20 @@ class WorkerProcess:
         return "started" not in self.received and not self.exited.done()
 
     @property
+    def failed_on_database(self) -> bool:
+        """Return whether it has ended because of the database, which no restart can repair."""
+        return self.received.get("failed", {}).get("code") in DATABASE_ERRORS
+
+    @property
+    def exit_reason(self) -> str:
+        """Why the process has ended, as a predicate."""
+        if self.killed:
+            return "was killed"
+        if failed := self.received.get("failed"):
+            return f"failed: {failed['message'].removesuffix('.')}"
+        return describe_exit(self.exited.result())
+
+    @property
     def started_jobs(self) -> int:
         """The number of jobs that were running when the process ended."""
         return sum(map(len, self.starts.values()))
@@ -120,10 +137,10 @@ class WorkerProcess:
         """Return the runtimes of the process while it lives."""
         return [] if self._starts_file.closed else read_runtimes(self._starts_file)
 
-    async def start(self) -> bool:
-        """Wait until the worker runs. Returns False if the process ended instead."""
+    async def start(self, timeout_s: float | None = None) -> bool:
+        """Wait until the worker runs. Returns False if the process or the time ended instead."""
         if "started" not in self.received:
-            await self._wait_for("started", None)
+            await self._wait_for("started", timeout_s)
         return self.is_working
 
     async def wait_for_limit(self, timeout_s: float) -> None:

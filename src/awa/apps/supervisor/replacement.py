@@ -4,6 +4,9 @@ A replaced process finishes its jobs beside its successor, so long jobs could le
 processes running. A replacement therefore waits for room. Meanwhile, a process with hung handlers
 goes on with its other slots, and a process at its job limit takes further jobs. A process above its
 memory limit takes none, and neither does one with a job limit of 1.
+
+If a successor can't start, the process may be in its way, for example with a port that the
+application opens. It then waits in the same way, and ends before the next successor starts.
 """
 
 from __future__ import annotations
@@ -21,6 +24,8 @@ from awa.core.logs import Log
 from awa.core.units.formatting import quantity
 
 NO_CONNECTIONS: Final = "AWA_MAX_CONNECTIONS leaves no room for another process"
+NO_SUCCESSOR: Final = "its successor has failed to start, and the log has the error"
+NO_JOBS: Final = "it takes no new jobs"
 
 log = Log("awa.supervisor")
 
@@ -36,6 +41,8 @@ class Cause(NamedTuple):
     """Its handlers or threads hang. Otherwise it has reached a limit, and claims no jobs."""
     is_urgent: bool = False
     """It must stop claiming even if no successor can start yet."""
+    obstacle: str | None = None
+    """Why it must end before its successor starts."""
 
 
 class Replacement:
@@ -51,6 +58,9 @@ class Replacement:
         self._waits_since_s: float | None = None
         self._waived_s: float | None = None
         self._logged: set[tuple[str, bool]] = set()
+        self._failed: WorkerProcess | None = None  # the latest successor
+        self._retry_pause_s = policy.check_interval_s
+        self._retry_s = 0.0
 
     @property
     def is_wanted(self) -> bool:
@@ -68,23 +78,43 @@ class Replacement:
         AWA_MAX_CONNECTIONS keeps for replacements.
         """
         if (cause := self._hung(status) or self._limit()) is None:
-            self._waits_since_s = None
+            self._waits_since_s = self._failed = None
             await self._process.note_wait(None)
             return None
         older = await self._older()
         obstacle = NO_CONNECTIONS if is_spare_taken else self._obstacle(cause, status, older)
-        if obstacle is not None and not self._can_go_first(cause, status):
-            await self._wait(cause, obstacle, has_free_slots=_has_free_slots(status, older))
+        can_go_first = self._can_go_first(cause, status)
+        if can_go_first and self._must_make_way(cause, status):
+            cause = cause._replace(obstacle=NO_SUCCESSOR)
+        elif monotonic() < self._retry_s or (obstacle and not can_go_first):
+            has_free_slots = _has_free_slots(status, older)
+            await self._wait(cause, obstacle or NO_SUCCESSOR, has_free_slots=has_free_slots)
             return None
+        elif status.running:
+            cause = cause._replace(obstacle=obstacle)
         if self._waived_s is not None and not cause.is_hung:
             # Otherwise it could claim a long job while its successor starts.
             await self._waive_job_limit(is_waived=False)
             return None
-        if self._needs_extra_process(cause) and len(older) >= self._policy.draining_max_processes:
-            message = "%s %s. To keep --max-jobs-per-process, the limit of old processes yields."
-            log.warning(message, self._process, cause.words)
-        await self._process.note_wait(None)
         return cause
+
+    async def wait_for_start(self, successor: WorkerProcess, cause: Cause) -> bool:
+        """Return whether the successor has started. If not, `check` decides when to try again."""
+        if not await successor.start(self._policy.replacement_wait_s) and successor.is_starting:
+            await self._note_stall(cause, "its successor is still starting")
+        if await successor.start():
+            await self._process.note_wait(None)
+            return True
+        log.error("%s %s", successor, successor.exit_reason)
+        await self._note_stall(cause, NO_SUCCESSOR)
+        self._failed = successor
+        self._retry_s = monotonic() + self._retry_pause_s
+        self._retry_pause_s = min(2 * self._retry_pause_s, self._policy.backoff_max_s)
+        return False
+
+    async def _note_stall(self, cause: Cause, obstacle: str) -> None:
+        if self._limit() is not None and self._waived_s is None:
+            await self._process.note_wait(_wait_words(cause, obstacle, NO_JOBS), claims=False)
 
     def _hung(self, status: WorkerStatus) -> Cause | None:
         """Return the cause if handlers or threads have hung for too long."""
@@ -114,7 +144,7 @@ class Replacement:
         """Return why no successor may start beside the jobs that are still running, or None."""
         policy = self._policy
         most = policy.draining_max_processes
-        if cause.is_hung or self._needs_extra_process(cause):
+        if cause.is_hung and not policy.is_recycled:
             most = policy.predecessors_max_processes
         if len(older) >= most:
             return f"the limit of {quantity(most, 'old process')} with running jobs is reached"
@@ -123,10 +153,16 @@ class Replacement:
             return f"its jobs and those of old processes are as many as its slots ({status.slots})"
         return None
 
-    def _needs_extra_process(self, cause: Cause) -> bool:
-        """Return whether a job limit that can't yield has waited long enough."""
-        has_waited = self._waited_s >= self._policy.replacement_wait_s
-        return cause.code == "max_jobs" and self._policy.isolates_jobs and has_waited
+    def _must_make_way(self, cause: Cause, status: WorkerStatus) -> bool:
+        """Return whether the process must end, because a successor couldn't start beside it.
+
+        After a broken deploy no successor can start, so a process that can go on working is kept.
+        During an outage, it may hold results that aren't stored yet.
+        """
+        if self._failed is None or self._failed.failed_on_database:
+            return False
+        is_spent = self._limit() is not None or cause.is_urgent or status.lost >= status.slots
+        return is_spent or "port_taken" in self._failed.received
 
     def _can_go_first(self, cause: Cause, status: WorkerStatus) -> bool:
         """Return whether a process without room for a successor should end first.
@@ -156,8 +192,8 @@ class Replacement:
         elif yields:
             meanwhile = "--max-jobs-per-process yields, so it takes more jobs"
         else:
-            meanwhile = "it takes no new jobs"
-        words = f"{cause.words}, but can't be replaced yet: {obstacle}. Meanwhile, {meanwhile}"
+            meanwhile = NO_JOBS
+        words = _wait_words(cause, obstacle, meanwhile)
         claims = limit is None or yields
         if (cause.code, claims) not in self._logged:
             self._logged.add((cause.code, claims))
@@ -170,6 +206,10 @@ class Replacement:
             self._waived_s = monotonic() if is_waived else None
             if not is_waived:
                 self._waits_since_s = None
+
+
+def _wait_words(cause: Cause, obstacle: str, meanwhile: str) -> str:
+    return f"{cause.words}, but can't be replaced yet: {obstacle}. Meanwhile, {meanwhile}"
 
 
 def _hung_cause(status: WorkerStatus, policy: Policy) -> Cause | None:

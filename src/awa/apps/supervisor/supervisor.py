@@ -23,13 +23,10 @@ from awa.apps.supervisor.process import REPLY_TIMEOUT_S, WorkerProcess, reap_orp
 from awa.apps.supervisor.replacement import NO_CONNECTIONS, Cause, Replacement
 from awa.apps.supervisor.unresponsive import UnresponsiveProcesses
 from awa.apps.worker.support.status import WorkerStatus
-from awa.core.errors import DatabaseError, SchemaNotMigrated
 from awa.core.logs import Log
 from awa.core.telemetry.metrics import Family
 from awa.core.units.formatting import describe_exit, format_span, quantity
 
-# A worker that can't start for these reasons doesn't need a new container.
-DATABASE_ERRORS: Final = (DatabaseError.code, SchemaNotMigrated.code)
 # How long a shutdown waits for the process that reports the last crashes.
 LAST_REPORT_S: Final = 20.0
 
@@ -147,7 +144,7 @@ class Supervisor:
             await process.start()
             or process.exited.result() < 0
             or "stopped" in process.received
-            or process.received.get("failed", {}).get("code") in DATABASE_ERRORS
+            or process.failed_on_database
         ):
             await self._keep(process)
             return
@@ -156,10 +153,12 @@ class Supervisor:
             "opens a port. Restarting worker process 1 with maintenance, which its handlers can "
             "slow down.",
             process,
-            _reason(process),
+            process.exit_reason,
         )
         self._is_apart = False
-        self.current[1].terminate()
+        for worker in self.processes:  # a successor that is starting has no maintenance either
+            if worker is self.current[1] or (worker.number == 1 and worker.is_starting):
+                worker.terminate()
 
     async def _keep(self, process: WorkerProcess) -> None:
         """Keep a worker running, in this process or in those that replace it."""
@@ -167,12 +166,9 @@ class Supervisor:
         retiring: list[WorkerProcess] = []
         while True:
             self.current[process.number] = process
-            if cause := await self._must_be_replaced(process, retiring):
-                retiring = [old for old in retiring if not old.exited.done()]
-                successor = await self._replace(process, cause, len(retiring))
-                if successor is not process:
-                    retiring.append(process)
-                    process = successor
+            if successor := await self._successor_of(process, retiring):
+                retiring = [old for old in (*retiring, process) if not old.exited.done()]
+                process = successor
                 continue
             if "stopped" in process.received:
                 log.info(
@@ -187,19 +183,40 @@ class Supervisor:
             # A job that kills its worker is stopped after a few crashes, and others shouldn't wait.
             crashes = 1 if stable or process.started_jobs else crashes + 1
             wait_s = min(self._policy.backoff_s * 2 ** (crashes - 1), self._policy.backoff_max_s)
-            log.error("%s %s. Restarting it in %g s.", process, _reason(process), wait_s)
+            log.error("%s %s. Restarting it in %g s.", process, process.exit_reason, wait_s)
             metrics.REPLACED.add(1, "blocked" if process.killed else "crashed")
-            if process.received.get("failed", {}).get("code") in DATABASE_ERRORS:
+            if process.failed_on_database:  # a new container wouldn't help
                 self.healthy_s = monotonic()
             await asyncio.sleep(wait_s)
             is_unannounced = process.announces and "started" not in process.received
             process = await self._launch(process.number, announce=is_unannounced)
 
-    async def _must_be_replaced(
+    async def _successor_of(
         self, process: WorkerProcess, retiring: Sequence[WorkerProcess]
+    ) -> WorkerProcess | None:
+        """Replace a process when that is necessary. Returns None if it ends by itself."""
+        replacement = Replacement(process, retiring, self._policy)
+        while cause := await self._must_be_replaced(process, replacement):
+            if cause.is_hung:
+                log.warning("%s %s. Replacing it.", process, cause.words)
+            else:
+                log.info("%s %s. Recycling it.", process, cause.words)
+            if obstacle := self._obstacle(process, retiring) or cause.obstacle:
+                return await self._replace_after_its_end(process, cause, obstacle)
+            self._overlapping.add(process)
+            successor = await self._launch(process.number)
+            if await replacement.wait_for_start(successor, cause):
+                _count_replacement(cause)
+                self.healthy_s = monotonic()  # its first jobs may hang before the next check
+                self._spawn(self._retire(process))
+                return successor
+            self._overlapping.discard(process)
+        return None
+
+    async def _must_be_replaced(
+        self, process: WorkerProcess, replacement: Replacement
     ) -> Cause | None:
         """Return the cause when the process must be replaced, or None when it has ended."""
-        replacement = Replacement(process, retiring, self._policy)
         while not process.exited.done():
             if replacement.is_wanted:
                 await asyncio.wait((process.exited,), timeout=self._policy.drain_interval_s)
@@ -215,31 +232,14 @@ class Supervisor:
                 return cause
         return None
 
-    async def _replace(self, process: WorkerProcess, cause: Cause, older: int) -> WorkerProcess:
-        """Return the successor of a process, or the process itself if the successor can't start.
-
-        `older` is the number of its living predecessors.
-        """
-        if cause.is_hung:
-            log.warning("%s %s. Replacing it.", process, cause.words)
-        else:
-            log.info("%s %s. Recycling it.", process, cause.words)
+    def _obstacle(self, process: WorkerProcess, retiring: Sequence[WorkerProcess]) -> str | None:
+        """Return why there is no room for a successor beside this process, or None."""
         if not self._may_overlap(process):
-            return await self._replace_after_its_end(process, cause, NO_CONNECTIONS)
+            return NO_CONNECTIONS
+        older = sum(not old.exited.done() for old in retiring)
         if older >= self._policy.predecessors_max_processes:
-            obstacle = f"the limit of {quantity(older, 'old process')} is reached"
-            return await self._replace_after_its_end(process, cause, obstacle)
-        self._overlapping.add(process)
-        successor = await self._launch(process.number)
-        if not await successor.start():
-            self._overlapping.discard(process)
-            log.error("%s %s", successor, _reason(successor))
-            await asyncio.wait((process.exited,), timeout=self._policy.check_interval_s)
-            return process
-        _count_replacement(cause)
-        self.healthy_s = monotonic()  # its first jobs may hang before the next check
-        self._spawn(self._retire(process))
-        return successor
+            return f"the limit of {quantity(older, 'old process')} is reached"
+        return None
 
     async def _replace_after_its_end(
         self, process: WorkerProcess, cause: Cause, obstacle: str
@@ -291,7 +291,7 @@ class Supervisor:
         while (status := await self._check(process)) is None or status.running:
             if process.exited.done():
                 if "stopped" not in process.received:
-                    log.error("%s %s after it was replaced.", process, _reason(process))
+                    log.error("%s %s after it was replaced.", process, process.exit_reason)
                 return
             await asyncio.wait((process.exited,), timeout=self._policy.drain_interval_s)
         await self._shut_down(process)
@@ -349,7 +349,7 @@ class Supervisor:
             await process.exited
         elif was_working and "stopped" not in process.received:
             message = "%s %s during its shutdown. The maintenance leader rescues its jobs."
-            log.error(message, process, _reason(process))
+            log.error(message, process, process.exit_reason)
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = asyncio.create_task(work)
@@ -374,13 +374,3 @@ def _kill(process: WorkerProcess, reason: str, running: int | None) -> None:
             "Its jobs were requeued." if process.handed_back else "No job was still running."
         )
     log.error("%s %s. %s", process, reason, consequence)
-
-
-def _reason(process: WorkerProcess) -> str:
-    """Describe why a process ended."""
-    if process.killed:
-        return "was killed"
-    failed = process.received.get("failed")
-    if failed:
-        return f"failed: {failed['message'].removesuffix('.')}"
-    return describe_exit(process.exited.result())

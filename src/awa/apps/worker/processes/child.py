@@ -31,12 +31,13 @@ from awa.apps.worker.processes.replies import Reply, pack_error, unpack
 from awa.apps.worker.running.lifespans import in_this_thread
 from awa.apps.worker.running.sqlalchemy_cursors import ENGINE_MODULE, watch_engines
 from awa.apps.worker.support import workflow_parts
+from awa.apps.worker.support.exceptions import is_port_taken
 from awa.apps.worker.support.frameworks import prepare_frameworks
 from awa.core import json
 from awa.core.arguments.signature import Signature
 from awa.core.callback import CallbackToken
 from awa.core.engine.working.results import EncodedResult, encode_result
-from awa.core.errors import Conflict
+from awa.core.errors import Conflict, text_of
 from awa.core.interpreter.cycles import frames_of, free_unused
 from awa.core.job import CURRENT_JOB, Job
 from awa.core.options import JobOptions, check_metadata
@@ -122,7 +123,7 @@ def serve(socket_fd: int, as_job: Callable[[], AbstractContextManager[None]]) ->
                     else:
                         reply = Reply(copy_context().run(handlers[work.kind], work))
                 except BaseException as problem:
-                    reply = pack_error(problem)
+                    reply = pack_error(_explained(problem) if isinstance(work, tuple) else problem)
                     frames = frames_of(problem)
                 free_unused(frames)  # now, or the cleanup would use up the next job's timeout
             sys.stdout.flush()
@@ -151,6 +152,20 @@ def _load(source: Source, runner: asyncio.Runner, opened: ExitStack) -> Callable
     signature = Signature(function) if source.is_function_task else None
     handler = partial(call_through, middleware, function if signature is None else signature.call)
     return partial(_run, handler, signature, source.contexts, runner)
+
+
+def _explained(problem: BaseException) -> BaseException:
+    """Add the next step to the error of an import or a lifespan that needs the worker's port."""
+    if not is_port_taken(problem):
+        return problem
+    explained = Conflict(
+        "a process of the pool can't load the application, because that opens a port which is "
+        f"already in use: {text_of(problem)}",
+        hint="catch the OSError where the port is opened; for metrics, use awa.metrics_registry "
+        "and --health-port instead",
+    )
+    explained.__cause__ = problem
+    return explained
 
 
 def _run(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -16,6 +17,7 @@ from awa.core.outcome import Decision, RetryAfter, decision_in
 
 ERROR_MAX_CHARS: Final = 4_000
 TRACEBACK_MAX_CHARS: Final = 8_000
+CAUSES_MAX_EXCEPTIONS: Final = 10
 NO_TRACEBACK: Final = "The traceback can't be formatted"
 _ORIGINAL: Final = "_awa_original"  # see `note_original`
 _WORKER: Final = ("awa.apps.worker.", "awa.core.arguments.signature")
@@ -57,6 +59,17 @@ def is_retried(problem: BaseException, listed: tuple[type[BaseException], ...] |
     if listed is None or isinstance(problem, (ProcessDied, *listed)):
         return True
     return isinstance(problem, BaseExceptionGroup) and problem.split(listed)[1] is None
+
+
+def is_port_taken(problem: BaseException) -> bool:
+    """Return whether an exception, or a cause of it, says that an address is already in use."""
+    for _ in range(CAUSES_MAX_EXCEPTIONS):
+        if isinstance(problem, OSError) and problem.errno == errno.EADDRINUSE:
+            return True
+        if (cause := problem.__cause__ or problem.__context__) is None:
+            break
+        problem = cause
+    return False
 
 
 def is_from_outside(problem: BaseException) -> bool:
