@@ -152,6 +152,22 @@ async def test_job_limit_yields_to_long_jobs_but_the_memory_limit_does_not(
 
 
 @pytest.mark.long
+async def test_job_limit_of_one_waits_at_three_old_processes(
+    run: Run, client: awa.AsyncClient
+) -> None:
+    policy = replace(QUICK, isolates_jobs=True)
+    supervisor = await run(policy, "--max-jobs-per-process=1", "--queue=a=10")
+    await client.insert_many([{}] * 7, kind="wait", queue="a")
+
+    async def is_stalled() -> bool:
+        return b"limit of 3 old processes" in (await Health(supervisor).readyz()).body
+
+    await eventually(is_stalled)
+    assert len(supervisor.processes) == 4
+    assert "takes no new jobs" in (await finding(client, "replacement_waits")).detail
+
+
+@pytest.mark.long
 async def test_process_that_does_not_respond_is_killed_and_restarted(
     run: Run, database_url: str
 ) -> None:

@@ -30,6 +30,9 @@ REPLY_TIMEOUT_S: Final = 2.0
 # A process that is about to be killed has this long to report its running jobs.
 LAST_REPLY_S: Final = 0.5
 DATABASE_ERRORS: Final = (DatabaseError.code, SchemaNotMigrated.code)
+ONE_PORT_HINT: Final = (
+    "only one process can open a port; for metrics, use awa.metrics_registry and --health-port"
+)
 
 _STATUS: Final = TypeAdapter(WorkerStatus)
 
@@ -110,7 +113,8 @@ class WorkerProcess:
         if self.killed:
             return "was killed"
         if failed := self.received.get("failed"):
-            return f"failed: {failed['message'].removesuffix('.')}"
+            hint = f" ({ONE_PORT_HINT})" if "port_taken" in self.received else ""
+            return f"failed: {failed['message'].removesuffix('.')}{hint}"
         return describe_exit(self.exited.result())
 
     @property
