@@ -27,6 +27,7 @@ from awa.core.errors import AwaError, Conflict
 from awa.core.job import Job, job_from_row
 from awa.core.logs import Log
 from awa.core.support.waiting import Backoff, wait
+from awa.core.telemetry.background import suppressed
 from awa.toolkit.client import ClientBase
 
 # As in awa.announce_ends. PostgreSQL has room for about 64 locks per connection.
@@ -169,7 +170,8 @@ class Waiters:
             pause_s = ANNOUNCED_SLEEP_S if watch.announced else watch.poll.advance()
             watch.due_s = monotonic() + pause_s
         async with self._client.connection() as conn:
-            rows = await run.rows(conn, "jobs/awaited_jobs", {"ids": list(watches)})
+            with suppressed():
+                rows = await run.rows(conn, "jobs/awaited_jobs", {"ids": list(watches)})
         for row in rows:
             job_id = row["awaited_id"]
             watch = watches[job_id]
@@ -215,7 +217,8 @@ class Waiters:
         try:
             await listener.open("jobs/listen")
             async with self._client.connection() as conn:
-                await run.rows(conn, "jobs/ping", {"message": test_message})
+                with suppressed():
+                    await run.rows(conn, "jobs/ping", {"message": test_message})
             await listener.wait_until_lost()
         finally:
             self._use(None)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import replace
 from functools import partial
 from time import monotonic
@@ -26,6 +27,7 @@ from awa.core.errors import AwaError, SchemaNotMigrated
 from awa.core.fleet import controls, nodes
 from awa.core.fleet.gather import Databases, TimedBorrow, gather, responsive
 from awa.core.support.waiting import Backoff, end_tasks
+from awa.core.telemetry.background import suppressed
 from awa.core.telemetry.metrics import MEMBER_GAUGES
 
 RETRY_FIRST_S: Final = 0.2
@@ -133,7 +135,7 @@ class FleetNode:
         MEMBER_OUTAGE.set(self._outages[name])  # the worker's tasks inherit these
         MEMBER_GAUGES.set((name, self._gauges))
         batch.FLEET.set(self._own_databases())
-        async with responsive(self._members.databases[name]) as conn:
+        async with _untraced(responsive(self._members.databases[name])) as conn:
             await check_schema(conn)
             number = await nodes.node_number(conn)
             await self._members.record_placement(conn)
@@ -160,7 +162,9 @@ class FleetNode:
 
         def borrow(name: str) -> AbstractAsyncContextManager[Connection]:
             worker = self.workers.get(name) if self._fleet.settings.max_connections else None
-            return self._members.databases[name]() if worker is None else connection(worker.pool)
+            if worker is None:
+                return _untraced(self._members.databases[name]())
+            return connection(worker.pool)
 
         timeout_s = self._fleet.settings.fleet_timeout_s
         return {
@@ -202,3 +206,11 @@ class FleetNode:
                 self._outages[name].failed(error)
                 await asyncio.sleep(pause.advance())
         self._outages[name].ended()
+
+
+@asynccontextmanager
+async def _untraced(borrowed: AbstractAsyncContextManager[Connection]) -> AsyncIterator[Connection]:
+    """Use a connection of the application's client for background work."""
+    async with borrowed as conn:
+        with suppressed():
+            yield conn

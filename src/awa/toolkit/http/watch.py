@@ -14,6 +14,7 @@ from typing import Any, Generic, TypeVar
 from awa.core.errors import AwaError, TooMany
 from awa.core.logs import Log
 from awa.core.support.waiting import wait
+from awa.core.telemetry.background import suppressed
 
 log = Log("awa.api")
 
@@ -45,7 +46,8 @@ class Watch(Generic[S]):
         self.watchers = 0
         self.ended = False
         self._changed = asyncio.Event()
-        self._task = asyncio.create_task(self._run(), name=f"awa-watch-{topic.key}")
+        with suppressed():  # the polls would all belong to the trace of the first client
+            self._task = asyncio.create_task(self._run(), name=f"awa-watch-{topic.key}")
 
     async def newer_than(self, version: int, wait_s: float) -> bool:
         """Wait for a newer version than `version`, an error, or the end. Returns False after

@@ -11,6 +11,7 @@ from celery.backends.base import DisabledBackend
 from awa.contrib.celery.database import close_old_connections, database_of
 from awa.contrib.celery.internals.backend import Backend
 from awa.contrib.celery.messages import TICK, celery_metadata
+from awa.core.telemetry.background import suppressed
 
 TAKE_MAX_JOBS: Final = 200
 # If a worker can't reach the backend, another one takes its jobs after this time.
@@ -35,7 +36,8 @@ def store_cancellations(app: Any) -> bool:
         return False
     database = database_of(app.conf.broker_read_url)
     limits = {"limit": TAKE_MAX_JOBS, "lease_s": LEASE_S}
-    rows = database.rows("celery/take_cancellations", kinds=kinds, **limits)
+    with suppressed():
+        rows = database.rows("celery/take_cancellations", kinds=kinds, **limits)
     if not rows:
         return False
     close_old_connections()  # the backend may be Django's database
