@@ -34,6 +34,8 @@ RELEASES = (
 )
 # The release whose programs must work beside this version.
 OLDER_COMMIT = RELEASES[-1]
+# The releases since 1.0.0, whose programs work in every later release.
+STABLE = RELEASES[15:]
 # The releases that began a format of the data.
 FORMATS = tuple(RELEASES[number] for number in (0, 1, 3, 5, 9, 10, 11, 12, 13, 14, 15, 16))
 WITH_WORKFLOWS = RELEASES[3:]

@@ -88,7 +88,7 @@ def test_metrics_cover_all_processes_and_never_decrease(site: httpx.Client, awa:
 
 def test_worker_whose_claims_fail_is_not_ready(site: httpx.Client, awa: Awa, rows: Any) -> None:
     until(lambda: site.get("/readyz").status_code == HTTPStatus.OK)
-    rows("ALTER FUNCTION awa.claim RENAME TO renamed")
+    rows("ALTER FUNCTION awa.claim_jobs RENAME TO renamed")
     awa("enqueue", "--kind", "quick")
     until(lambda: "claim jobs of default" in site.get("/readyz").text)
 

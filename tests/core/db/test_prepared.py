@@ -24,10 +24,10 @@ DECLARE
     enqueue text := pg_get_functiondef(
         'awa.enqueue_and_wake(json[], jsonb, bigint[], text, timestamptz)'::regprocedure);
     heartbeat text := pg_get_functiondef('awa.heartbeat'::regproc);
-    claim text := pg_get_functiondef('awa.claim'::regproc);
+    claim text := pg_get_functiondef('awa.claim_jobs'::regproc);
 BEGIN
     DROP PROCEDURE awa.enqueue_and_wake(json[], jsonb, bigint[], text, timestamptz);
-    DROP FUNCTION awa.heartbeat, awa.claim;
+    DROP FUNCTION awa.heartbeat, awa.claim_jobs;
     EXECUTE enqueue;
     EXECUTE claim;
     EXECUTE replace(heartbeat, 'OUT lost bigint[]', 'OUT lost bigint[], OUT added int');

@@ -96,6 +96,13 @@ $$;
 DO $$
 DECLARE
     command text;
+    -- awa.grant_role would revoke these. Their functions only have the rights of the caller.
+    own_grants constant text[] := ARRAY(
+        SELECT format('GRANT EXECUTE ON ROUTINE %s TO %I %s', p.oid::regprocedure, g.name,
+                      CASE WHEN a.is_grantable THEN 'WITH GRANT OPTION' END)
+          FROM pg_proc p, aclexplode(p.proacl) a, awa.granted_roles g
+         WHERE p.pronamespace = 'awa'::regnamespace AND NOT p.prosecdef
+           AND a.grantee = to_regrole(quote_ident(g.name)));
 BEGIN
     FOR command IN
         -- A body in quotes looks up its names when it runs. A standard body (RETURN, BEGIN ATOMIC)
@@ -137,4 +144,7 @@ BEGIN
       WHERE EXISTS (SELECT FROM pg_namespace n, aclexplode(n.nspacl) a
                      WHERE n.nspname = 'awa' AND a.grantee <> n.nspowner
                        AND a.grantee = to_regrole(quote_ident(g.name)));
+    FOREACH command IN ARRAY own_grants LOOP
+        EXECUTE command;
+    END LOOP;
 END $$;

@@ -218,7 +218,7 @@ async def test_one_statement_checks_all_idle_queues_and_finds_an_unannounced_job
         await eventually(lambda: sum(b"queues_to_wake" in text for text in statements) >= 2)
     finally:
         statement_watchers.remove(statements.append)
-    assert not [text for text in statements if b"awa.claim(" in text]
+    assert not [text for text in statements if b"awa.claim_jobs(" in text]
     await conn.execute("SELECT awa.enqueue('unannounced', queue => 'q3')")
     done = "SELECT count(*) FROM awa.jobs WHERE state = 'completed' AND attempt = 1"
     await eventually(lambda: value(conn, done), invariant=True)

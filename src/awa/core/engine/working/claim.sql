@@ -9,9 +9,10 @@ SELECT job_id, lane_id, claim_no, lane_seq, queue, priority, kind, args::text, a
        errors, date_part('epoch', run_at), date_part('epoch', created_at),
        date_part('epoch', ready_at),
        date_part('epoch', claimed_at), date_part('epoch', deadline_at)
-  FROM awa.claim(CASE WHEN concat(set_config('awa.used_claim_numbers', %(used_numbers)s, true),
-                                  CASE WHEN %(confirms_later)s
-                                       THEN set_config('synchronous_commit', 'off', true) END) <> ''
-                      THEN %(queue)s::text END,
-                 %(max_jobs)s, %(runtime_id)s::uuid, %(deadline_s)s::float8,
-                 %(kinds)s::text[], %(read_to)s::jsonb)
+  FROM awa.claim_jobs(
+           CASE WHEN concat(set_config('awa.used_claim_numbers', %(used_numbers)s, true),
+                            CASE WHEN %(confirms_later)s
+                                 THEN set_config('synchronous_commit', 'off', true) END) <> ''
+                THEN %(queue)s::text END,
+           %(max_jobs)s, %(runtime_id)s::uuid, %(deadline_s)s::float8,
+           %(kinds)s::text[], %(read_to)s::jsonb)

@@ -11,7 +11,7 @@ DECLARE
 BEGIN
     FOREACH queue_ IN ARRAY p_queues LOOP
         BEGIN
-            PERFORM FROM awa.claim(queue_, 1, p_runtime);
+            PERFORM FROM awa.claim_jobs(queue_, 1, p_runtime);
             IF FOUND THEN RAISE transaction_rollback; END IF;
         EXCEPTION WHEN transaction_rollback THEN
             RETURN NEXT queue_;

@@ -1,3 +1,12 @@
+-- Releases before 0.4 return one column less. Later ones keep their grants and dependents.
+DO $$
+BEGIN
+    IF pg_get_function_result(to_regprocedure('awa.unique_of(bigint, text, text)'))
+       NOT LIKE '%is_debounced%' THEN
+        DROP FUNCTION awa.unique_of(bigint, text, text);
+    END IF;
+END $$;
+
 -- Describes the unique key of a job, and returns the job that holds the key. No row if the job
 -- isn't unique.
 -- index: deferred_jobs, finished_jobs and unique_keys primary keys, ready_entries (job_id)
@@ -6,7 +15,6 @@
 --         the key depends on the queue, all arguments, some arguments, a period or an explicit key;
 --         whether the job should hold the key in its state; the current holder (null: none); and
 --         whether the job is debounced.
-DROP FUNCTION IF EXISTS awa.unique_of(bigint, text, text);
 CREATE OR REPLACE FUNCTION awa.unique_of(p_id bigint, p_queue text, p_state text)
 RETURNS TABLE (states text[], by_queue boolean, by_args boolean, by_some_args boolean,
                by_period boolean, by_key boolean,
