@@ -59,6 +59,9 @@ _ROUTINE = re.compile(
     r"^CREATE (?:OR REPLACE )?(FUNCTION|PROCEDURE) awa\.(\w+)\s*\((.*?)\)\s+(?:RETURNS|LANGUAGE)",
     re.M | re.S,
 )
+_CREATED = re.compile(
+    r"\bCREATE (?:[A-Z]+ )*?(?:TABLE|VIEW|SEQUENCE|TYPE|DOMAIN) [A-Z ]*awa\.(\w+)"
+)
 # Arrays that the driver writes faster in the binary format.
 _BINARY: Final = {"smallint[]", "int[]", "bigint[]", "text[]", "timestamptz[]"}
 
@@ -113,6 +116,24 @@ def definitions_checksum(storage: Storage = LANES) -> str:
     return digest.hexdigest()
 
 
+def created_names() -> set[str]:
+    """Return the names of the tables, views, sequences, types and functions of both storages.
+
+    A function is `name(p_one, p_two)`, which tells it from an application's overload.
+    """
+    files = (file for storage in STORAGES for file in migrations(storage) + definitions(storage))
+    return {name for _, source in files for name in _created_by(source)}
+
+
+@cache
+def _created_by(source: str) -> tuple[str, ...]:
+    routines = (
+        f"{name}({', '.join(words[0] for words in _parameters(declared, without='OUT'))})"
+        for _, name, declared in _ROUTINE.findall(source)
+    )
+    return (*_CREATED.findall(source), *routines)
+
+
 def checksum(source: str) -> str:
     """Return the SHA-256 checksum that is recorded with a migration."""
     return sha256(source.encode()).hexdigest()
@@ -139,18 +160,22 @@ def _calls() -> dict[str, str]:
         if file.endswith("/deprecated"):
             continue  # other signatures of the same names
         for kind, name, declared in _ROUTINE.findall(source):
-            parameters = [
-                parameter.split()[:2]
-                for parameter in re.sub("--.*", "", declared).split(",")
-                if parameter.strip() and not re.match(r"\s*(IN)?OUT ", parameter)
-            ]
             values = ", ".join(
                 f"%({parameter.removeprefix('p_')}){'b' if type_ in _BINARY else 's'}::{type_}"
-                for parameter, type_ in parameters
+                for parameter, type_ in _parameters(declared, without="(IN)?OUT")
             )
             verb = "CALL" if kind == "PROCEDURE" else "SELECT * FROM"
             calls[f"awa.{name}"] = f"{verb} awa.{name}({values})"
     return calls
+
+
+def _parameters(declared: str, *, without: str) -> list[list[str]]:
+    """Return the name and type of each parameter, except those whose mode matches a pattern."""
+    return [
+        re.sub(r"^\s*(INOUT|VARIADIC) ", "", parameter).split()[:2]
+        for parameter in re.sub("--.*", "", declared).split(",")
+        if parameter.strip() and not re.match(rf"\s*{without} ", parameter)
+    ]
 
 
 def _statement_files(folder: Traversable = _PACKAGE) -> Iterator[tuple[Traversable, str]]:

@@ -24,7 +24,7 @@ from psycopg.errors import QueryCanceled
 from awa.core.db import run
 from awa.core.db.errors import mapped_errors
 from awa.core.db.run import Connection
-from awa.core.db.schema_locks import patiently, prepare
+from awa.core.db.schema_locks import changed_by, patiently, prepare
 from awa.core.errors import DatabaseError
 from awa.core.logs import Log
 
@@ -76,7 +76,7 @@ async def _step(conn: Connection, statement: str, mark: Mark, token: str, wait_m
             command = None
         else:
             if not index:
-                await prepare(conn, [statement], wait_ms)
+                await prepare(conn, changed_by([statement]), wait_ms)
                 return await _execute(conn, statement) > 0 and statement.startswith(
                     ("UPDATE", "DELETE", "WITH")
                 )
@@ -84,7 +84,7 @@ async def _step(conn: Connection, statement: str, mark: Mark, token: str, wait_m
             if command is None:
                 return False
             if " CONCURRENTLY " not in command:
-                await prepare(conn, [statement], wait_ms)
+                await prepare(conn, changed_by([statement]), wait_ms)
                 await _execute(conn, command)
                 return True
             await mark(token)

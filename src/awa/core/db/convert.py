@@ -2,14 +2,14 @@
 
 One transaction renames the old schema, creates a new one, copies everything and compares the
 counts. After an error, nothing has changed. Jobs keep their ids, positions, attempts and errors.
-Rights from `awa.grant_role` are kept. Others must be granted again.
+The owner and rights from `awa.grant_role` are kept. Other rights must be granted again.
 """
 
 from collections import Counter
 from collections.abc import Callable
 from typing import NamedTuple
 
-from awa.core.db import run
+from awa.core.db import owners, run
 from awa.core.db.catalog import CANONICAL, LANES
 from awa.core.db.migrate import check_schema, is_newer, migrate, storage_of
 from awa.core.db.run import Connection, Row
@@ -63,6 +63,8 @@ async def convert_to_lanes(
                 f"{_differing(before, after)}",
                 hint="nothing was changed; please report this with the numbers",
             )
+        await run.script(conn, "db/keep_owners")
+        await owners.hand_over(conn)
         await run.script(conn, "db/grant_again")
         await run.script(conn, "db/drop_aside")
     by_state: Counter[str] = Counter()

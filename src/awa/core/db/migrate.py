@@ -22,6 +22,7 @@ from awa.core.db import (
     concurrently,
     formats,
     migration_rights,
+    owners,
     run,
     schema_locks,
     schema_name,
@@ -34,6 +35,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.errors import DatabaseError, FieldProblem, SchemaNotMigrated, ValidationError
 from awa.core.logs import Log, enable_loggers
 from awa.core.support.waiting import end_tasks
+from awa.core.units.formatting import quantity
 
 # The version of this program's schema. Raise it with each new migration, and with the first change
 # of a function or view after a release.
@@ -73,7 +75,11 @@ async def migrate(
     attempt = partial(_migrate, conn, storage, is_replacement)
     enable_loggers()  # Alembic's template disables them
     async with _step(conn, report, "Still changing tables and functions"):
-        chosen, before, missing, remaining = await schema_locks.patiently(conn, attempt)
+        try:
+            chosen, before, missing, remaining = await schema_locks.patiently(conn, attempt)
+        except DatabaseError as error:
+            await owners.explain(conn, error)
+            raise
     for flaw in await schema_name.flaws(conn):
         log.warning("%s. %s To repair it, run: %s", flaw.title, flaw.detail, flaw.repair)
     if remaining and (run.in_transaction(conn) or not conn.autocommit):
@@ -84,8 +90,24 @@ async def migrate(
             conn, report, f"Still building indexes, step {number} of {len(remaining)}"
         ):
             await _apply_concurrently(conn, name, chosen)
+    if before is not None and before <= SCHEMA_VERSION:
+        await _repair_owners(conn, report)
     report(_result(before, missing))
     return missing
+
+
+async def _repair_owners(conn: Connection, report: Report) -> None:
+    strays = await owners.strays(conn)
+    if repairable := [stray for stray in strays if stray.may_hand_over]:
+        async with _step(conn, report, "Still changing owners"):
+            await schema_locks.patiently(conn, partial(owners.repair, conn))
+        report(f"Changed the owner of {quantity(len(repairable), 'object')} to {strays[0].owner}.")
+    if others := [stray for stray in strays if not stray.may_hand_over]:
+        log.warning(
+            "%s. To repair that, run `awa migrate` as %s",
+            owners.describe(others),
+            owners.who_can_repair(others),
+        )
 
 
 @asynccontextmanager
@@ -153,10 +175,13 @@ async def _migrate(
             script = _script(scripts, chosen, is_empty=not existing)
             if existing:
                 changing = [*scripts.values(), *dict(catalog.definitions(chosen)).values()]
-                await schema_locks.lock(conn, None if POSTPONED in scripts else changing, wait_ms)
+                tables = schema_locks.changed_by(changing) + await owners.lockable(conn)
+                locked = None if POSTPONED in scripts else tables
+                await schema_locks.lock(conn, locked, wait_ms, views=True)
             else:
                 remaining = []
             await _run_script(conn, script)
+            await owners.hand_over(conn)
             if not (existing or is_replacement):
                 await _run_script(conn, schema_name.refusal_of_shadowing())
         await migration_rights.recover_after_restore(conn, rights)
@@ -307,7 +332,7 @@ async def is_newer(conn: Connection) -> bool:
 
 def render_sql(storage: Storage = LANES) -> str:
     """Return the whole schema as one SQL script, for an empty database."""
-    checks = ("db/refuse_foreign", "db/migrations_table", "db/require_empty")
+    checks = ("db/refuse_foreign", "db/migrations_table", "db/require_empty", "db/act_as_owner")
     first = [catalog.text(name) + ";" for name in checks]
     transactional = {
         name: source for name, source in catalog.migrations(storage) if not is_concurrent(source)

@@ -4,13 +4,14 @@ SELECT set_config('lock_timeout', %(wait_ms)s::int::text, true)
 
 
 -- name: choose_locks
--- Chooses the relations for take_locks: all views, and these tables (null: all).
+-- Chooses the relations for take_locks.
+-- params: relations (null: all), views (whether to add all views)
 SELECT set_config('awa.locks', ARRAY(
     SELECT c.relname FROM pg_class c
      WHERE c.relnamespace = 'awa'::regnamespace AND c.relname <> 'schema_migrations'
        AND pg_has_role(c.relowner, 'USAGE')
-       AND (c.relkind = 'v' OR c.relkind IN ('r', 'p')
-            AND coalesce(c.relname = ANY (%(tables)s::text[]), NOT c.relispartition))
+       AND (c.relkind = 'v' AND %(views)s OR c.relkind IN ('r', 'p', 'v')
+            AND coalesce(c.relname = ANY (%(relations)s::text[]), NOT c.relispartition))
      ORDER BY c.relkind DESC, c.relname)::text, true)
 
 

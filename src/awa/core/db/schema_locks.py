@@ -130,19 +130,25 @@ async def _connect_again(info: psycopg.ConnectionInfo) -> Connection:
         raise
 
 
-async def lock(conn: Connection, scripts: Iterable[str] | None, wait_ms: int) -> None:
-    """Lock all views, and the tables that these scripts change (None: all tables).
+def changed_by(scripts: Iterable[str]) -> list[str]:
+    """Return the tables that these scripts change."""
+    return _ALTERED.findall(re.sub("--.*", "", "\n".join(scripts)))
+
+
+async def lock(conn: Connection, relations: list[str] | None, wait_ms: int, *, views: bool) -> None:
+    """Lock these tables or views (None: all), and with `views` also all other views.
 
     Taken one by one during the migration, these locks would deadlock with every busy worker.
     """
-    await prepare(conn, scripts, wait_ms)
+    await prepare(conn, relations, wait_ms, views=views)
     await run.script(conn, "db/take_locks")
 
 
-async def prepare(conn: Connection, scripts: Iterable[str] | None, wait_ms: int) -> None:
-    """Keep vacuum off the tables that these scripts change, and set the lock timeout."""
-    tables = None if scripts is None else _ALTERED.findall(re.sub("--.*", "", "\n".join(scripts)))
-    await run.value(conn, "db/choose_locks", {"tables": tables})
+async def prepare(
+    conn: Connection, relations: list[str] | None, wait_ms: int, *, views: bool = False
+) -> None:
+    """Keep vacuum off these tables, and set the lock timeout."""
+    await run.value(conn, "db/choose_locks", {"relations": relations, "views": views})
     await run.script(conn, "db/stop_vacuums")
     await run.value(conn, "db/limit_waits", {"wait_ms": wait_ms})
 

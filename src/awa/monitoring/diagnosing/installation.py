@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from importlib.metadata import version
 from typing import Final
 
-from awa.core.db import disk, run, schema_name
+from awa.core.db import disk, owners, run, schema_name
 from awa.core.db.migrate import is_newer, pending, required, why_outdated
 from awa.core.db.run import Connection, Row
 from awa.core.errors import SchemaNotMigrated
@@ -76,6 +76,9 @@ async def examine(conn: Connection) -> list[Finding]:
         findings.append(DISK_FULL)
     missing = await required(conn)
     findings += map(_flaw, await schema_name.flaws(conn))
+    strays = await owners.strays(conn)
+    if strays and not await is_newer(conn):
+        findings.append(_strays(strays))
     if missing:
         title = "The schema is not up to date"
         reason = await why_outdated(conn, missing)
@@ -90,7 +93,7 @@ async def examine(conn: Connection) -> list[Finding]:
         _unfinished(unfinished) if unfinished else Finding("schema", Severity.OK, title)
     )
     findings += _open_schemas(await run.rows(conn, "monitoring/open_schemas"))
-    findings.append(_rights(await run.rows(conn, "monitoring/missing_rights")))
+    findings.append(_rights(await run.rows(conn, "monitoring/missing_rights"), strays))
     if findings[-1].code != UNREADABLE:
         if not unfinished:  # its indexes aren't recorded yet
             findings += _drift(await run.rows(conn, "monitoring/schema_drift"))
@@ -104,6 +107,18 @@ def _flaw(flaw: schema_name.Misconfiguration) -> Finding:
     command = f"{PSQL} -c {shlex.quote(flaw.repair)}"
     words = flaw.title, flaw.detail, flaw.next_step
     return Finding(flaw.code, Severity.WARNING, *words, command, subject=flaw.role)
+
+
+def _strays(strays: list[owners.Stray]) -> Finding:
+    return Finding(
+        "mixed_owners",
+        Severity.PROBLEM if any(stray.is_unusable for stray in strays) else Severity.WARNING,
+        owners.describe(strays),
+        f"Operations, rules and the next upgrade can fail because of "
+        f"{some([stray.name.partition('(')[0] for stray in strays])}.",
+        f"Run this as {owners.who_can_repair(strays)}.",
+        "awa migrate",
+    )
 
 
 def _unfinished(names: list[str]) -> Finding:
@@ -210,7 +225,10 @@ def _open_schemas(schemas: list[Row]) -> Iterator[Finding]:
             )
 
 
-def _rights(rows: list[Row]) -> Finding:
+def _rights(rows: list[Row], strays: list[owners.Stray]) -> Finding:
+    remedy = "run this as the owner of the schema: SELECT awa.grant_role('WORKER_ROLE', 'runtime')"
+    if strays:  # awa.grant_role would be refused
+        remedy = "repair the owners first."
     role = rows[0]["role"]
     missing = {row["purpose"]: row["objects"] for row in rows}
     for purpose, (code, severity, consequence, lesser_role) in _RIGHTS.items():
@@ -221,8 +239,7 @@ def _rights(rows: list[Row]) -> Finding:
                 f"The role {role} {consequence}",
                 f"It lacks rights on {some(missing[purpose])}.",
                 f"That is intended for {lesser_role}. Repeat this check with the workers' own "
-                "role. If that role lacks rights, run this as the owner of the schema: "
-                "SELECT awa.grant_role('WORKER_ROLE', 'runtime')",
+                f"role. If that role lacks rights, {remedy}",
             )
     return Finding("rights", Severity.OK, f"The role {role} has all rights")
 
