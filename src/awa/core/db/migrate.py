@@ -173,6 +173,7 @@ async def _migrate(
             )
             # Producers wait from the locks to the commit, so the changes take one round trip.
             script = _script(scripts, chosen, is_empty=not existing)
+            is_owner = await migration_rights.is_the_owner_itself(conn)
             if existing:
                 changing = [*scripts.values(), *dict(catalog.definitions(chosen)).values()]
                 tables = schema_locks.changed_by(changing) + await owners.lockable(conn)
@@ -181,7 +182,8 @@ async def _migrate(
             else:
                 remaining = []
             await _run_script(conn, script)
-            await owners.hand_over(conn)
+            if not is_owner:
+                await owners.hand_over(conn)
             if not (existing or is_replacement):
                 await _run_script(conn, schema_name.refusal_of_shadowing())
         await migration_rights.recover_after_restore(conn, rights)

@@ -27,6 +27,12 @@ async def of_other_role(conn: Connection) -> RoleRights | None:
     return None if row is None or row["is_owner"] else RoleRights(**row)
 
 
+async def is_the_owner_itself(conn: Connection) -> bool:
+    """Return whether the current role owns the tables, and doesn't just have the owner's rights."""
+    (row,) = await run.rows(conn, "db/migration_rights")
+    return bool(row["role"] == row["owner"])
+
+
 async def read_applied(conn: Connection, rights: RoleRights | None) -> list[Row]:
     """Return the applied migrations. Raises DatabaseError if these rights aren't enough."""
     if rights is None or (rights.may_use_schema and rights.may_read_table):

@@ -13,7 +13,6 @@ from awa.core.db import catalog, run, schema_locks
 from awa.core.db.errors import mapped_errors
 from awa.core.db.run import Connection
 from awa.core.errors import DatabaseError
-from awa.core.units.formatting import quantity
 
 
 class Stray(NamedTuple):
@@ -91,8 +90,8 @@ def describe(objects: list[Stray]) -> str:
     """Return what is wrong with these strays."""
     verb = "belongs" if len(objects) == 1 else "belong"
     return (
-        f"{quantity(len(objects), 'object')} of Awa's {verb} to {' or '.join(_roles(objects))} "
-        f"instead of {objects[0].owner}, which owns its other tables"
+        f"{len(objects):,} of Awa's objects {verb} to {' or '.join(_roles(objects))} "
+        f"instead of {objects[0].owner}, which owns the others"
     )
 
 
