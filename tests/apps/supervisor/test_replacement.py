@@ -16,7 +16,9 @@ POLICY = Policy()
 def status_of(running: int, lost: int = 0, **more: Any) -> WorkerStatus:
     busy = running + lost
     queues = (QueueStatus("default", 10, busy, lost),)
-    return WorkerStatus(None, 10, busy, lost, 0.0, False, queues, **{"longest_s": 600.0, **more})
+    ages_s = (600.0,) * more.get("abandoned", 0)
+    old = {"longest_s": 600.0, "lost_s": 600.0, "pool_blocked_s": 600.0, "abandoned_ages_s": ages_s}
+    return WorkerStatus(None, 10, busy, lost, 0.0, False, queues, **old | more)
 
 
 class Scene:
@@ -199,29 +201,32 @@ async def test_one_lost_slot_causes_a_replacement_unless_long_jobs_leave_no_room
 ) -> None:
     scene.set([1] * older)
     status = status_of(9, lost=1, longest_s=longest_s)
-    assert [await scene.after(seconds, status) for seconds in (0, 59)] == [None, None]
     assert (await scene.after(1, status) or await scene.after(5, status)) == cause
 
 
 async def test_handlers_that_return_late_cause_no_replacement(scene: Scene) -> None:
-    for lost in (1, 1, 0, 1, 1):
-        assert await scene.after(40, status_of(0, lost)) is None
+    for _ in range(5):
+        assert await scene.after(40, status_of(0, lost=1, lost_s=59.0)) is None
 
 
 @pytest.mark.parametrize(
-    ("threads", "blocks", "replaced"),
+    ("hung", "slow", "blocks", "is_replaced"),
     [
-        (9, False, [False, False]),
-        (1, True, [False, True]),
-        (10, False, [False, True]),
-        (100, False, [True, True]),
+        (9, 90, False, False),
+        (10, 0, False, True),
+        (0, 100, False, True),
+        (1, 0, True, True),
+        (1, 1, True, False),
     ],
 )
 async def test_abandoned_threads_cause_a_replacement_by_their_number(
-    scene: Scene, threads: int, replaced: list[bool], *, blocks: bool
+    scene: Scene, hung: int, slow: int, *, blocks: bool, is_replaced: bool
 ) -> None:
-    status = status_of(1, abandoned=threads, abandoned_block_a_pool=blocks)
-    assert [bool(await scene.after(seconds, status)) for seconds in (0, 60)] == replaced
+    ages_s = (60.0,) * hung + (59.0,) * slow
+    pool = {"abandoned_block_a_pool": blocks, "pool_blocked_s": min(ages_s)}
+    status = status_of(1, abandoned=len(ages_s), abandoned_ages_s=ages_s, **pool)
+    for seconds in (0, 600):
+        assert bool(await scene.after(seconds, status)) is is_replaced
 
 
 async def test_flood_of_abandoned_threads_does_not_wait_for_room(scene: Scene) -> None:

@@ -29,12 +29,11 @@ class Policy:
     stable_after_s: float = 60.0
     """After this time, a crash doesn't count as a repetition of the previous one."""
     lost_slots_max_s: float = 60.0
-    """A process with lost slots, or with too many abandoned threads, is replaced after this time.
-    Some handlers return late."""
+    """A lost handler or an abandoned call counts as hung at this age. Some only return late."""
     abandoned_max_threads: int = 100
-    """This many abandoned threads are too many, and so is one for each slot."""
+    """This many hung calls are too many, and so is one for each slot."""
     abandoned_urgent_factor: int = 10
-    """A process with this multiple of too many abandoned threads is replaced at once."""
+    """A process with this multiple of too many calls is replaced at once, whatever their age."""
     blocked_max_s: float = 300.0
     """A process whose event loop hasn't responded for this long is killed."""
     start_max_s: float = 300.0

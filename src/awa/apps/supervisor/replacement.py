@@ -54,7 +54,6 @@ class Replacement:
         self._process = process
         self._predecessors = predecessors
         self._policy = policy
-        self._hung_since_s: float | None = None
         self._waits_since_s: float | None = None
         self._waived_s: float | None = None
         self._logged: set[tuple[str, bool]] = set()
@@ -77,7 +76,7 @@ class Replacement:
         `is_spare_taken` means that another old process uses the connections that
         AWA_MAX_CONNECTIONS keeps for replacements.
         """
-        if (cause := self._hung(status) or self._limit()) is None:
+        if (cause := _hung_cause(status, self._policy) or self._limit()) is None:
             self._waits_since_s = self._failed = None
             await self._process.note_wait(None)
             return None
@@ -115,18 +114,6 @@ class Replacement:
     async def _note_stall(self, cause: Cause, obstacle: str) -> None:
         if self._limit() is not None and self._waived_s is None:
             await self._process.note_wait(_wait_words(cause, obstacle, NO_JOBS), claims=False)
-
-    def _hung(self, status: WorkerStatus) -> Cause | None:
-        """Return the cause if handlers or threads have hung for too long."""
-        cause = _hung_cause(status, self._policy)
-        if cause is None:
-            self._hung_since_s = None
-            return None
-        self._hung_since_s = self._hung_since_s or monotonic()
-        urgent_threads = _too_many(status, self._policy) * self._policy.abandoned_urgent_factor
-        if status.abandoned >= urgent_threads:
-            return cause._replace(is_urgent=True)
-        return cause if monotonic() - self._hung_since_s >= self._policy.lost_slots_max_s else None
 
     def _limit(self) -> Cause | None:
         limit = self._process.received.get("limit")
@@ -213,12 +200,18 @@ def _wait_words(cause: Cause, obstacle: str, meanwhile: str) -> str:
 
 
 def _hung_cause(status: WorkerStatus, policy: Policy) -> Cause | None:
-    """Return the cause for which a process is replaced if it lasts, or None."""
-    if status.lost:
+    """Return the cause if handlers or calls in threads hang. Each counts by its own age."""
+    old_s = policy.lost_slots_max_s
+    too_many = _too_many(status, policy)
+    is_urgent = status.abandoned >= too_many * policy.abandoned_urgent_factor
+    if status.lost and status.lost_s >= old_s:
         words = f"has lost {status.lost} of {status.slots} slots to handlers that don't return"
-        return Cause("lost_slots", words, is_hung=True)
-    if status.abandoned_block_a_pool or status.abandoned >= _too_many(status, policy):
-        return Cause("abandoned_threads", abandoned_words(status), is_hung=True)
+        return Cause("lost_slots", words, is_hung=True, is_urgent=is_urgent)
+    hung_calls = sum(age_s >= old_s for age_s in status.abandoned_ages_s)
+    is_pool_hung = status.abandoned_block_a_pool and status.pool_blocked_s >= old_s
+    if is_urgent or is_pool_hung or hung_calls >= too_many:
+        words = abandoned_words(status)
+        return Cause("abandoned_threads", words, is_hung=True, is_urgent=is_urgent)
     return None
 
 

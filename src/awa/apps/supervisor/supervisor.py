@@ -237,7 +237,11 @@ class Supervisor:
         if not self._may_overlap(process):
             return NO_CONNECTIONS
         older = sum(not old.exited.done() for old in retiring)
-        if older >= self._policy.predecessors_max_processes:
+        policy = self._policy
+        most = policy.predecessors_max_processes
+        if policy.is_recycled:  # an old process without jobs may still wait for its threads
+            most = policy.draining_max_processes
+        if older >= most:
             return f"the limit of {quantity(older, 'old process')} is reached"
         return None
 

@@ -163,6 +163,9 @@ class Worker:
             self.watchdog.abandoned.threads,
             self.watchdog.abandoned.block_a_pool,
             max((monotonic() - a.claimed_s for a in self.running() if not a.ended), default=0.0),
+            max((monotonic() - attempt.stopped_s for attempt in self._lost()), default=0.0),
+            self.watchdog.abandoned.ages_s,
+            self.watchdog.abandoned.pool_blocked_s,
         )
 
     async def start(self) -> None:

@@ -106,7 +106,8 @@ async def test_call_that_fills_a_shared_pool_is_noticed_when_another_job_waits_i
     assert not await blocks_the_pool()
     await fetch.enqueue()
     await eventually(blocks_the_pool)
-    assert worker.status().abandoned == 1
+    assert worker.status().abandoned == len(worker.status().abandoned_ages_s) == 1
+    assert worker.status().pool_blocked_s > 0
 
 
 async def test_call_that_a_handler_starts_in_the_background_is_not_abandoned(

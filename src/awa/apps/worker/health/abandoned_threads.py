@@ -36,6 +36,10 @@ class Abandoned(NamedTuple):
     """The oldest job and its line for each kind, beginning with the kind that has the most."""
     block_a_pool: bool = False
     """They occupy all threads of a pool that other jobs need."""
+    ages_s: tuple[float, ...] = ()
+    """The time since each was abandoned."""
+    pool_blocked_s: float = 0.0
+    """The age of the youngest call in that pool."""
 
 
 class AbandonedThreads:
@@ -60,10 +64,13 @@ class AbandonedThreads:
             self._log(kind, calls)
         metrics.THREADS_ABANDONED.set(sum(call.is_reported for call in in_process))
         groups = sorted(by_kind.values(), key=len, reverse=True)
+        own = [call for calls in groups for call in calls]
         return Abandoned(
-            sum(map(len, groups)),
+            len(own),
             tuple(_example(calls[0]) for calls in groups[:EXAMPLES_MAX_KINDS]),
-            any(call.blocks_pool for calls in groups for call in calls),
+            any(call.blocks_pool for call in own),
+            tuple(round(call.age_s, 1) for call in own),
+            _pool_blocked_s([call for call in own if call.blocks_pool]),
         )
 
     def _log(self, kind: str, calls: list[ThreadCall]) -> None:
@@ -93,6 +100,12 @@ def line_of_abandoned_call(attempt: Attempt) -> str | None:
     The cleanup of a cancelled handler may wait for that thread, as Django's does.
     """
     return next((_line(call) for call in abandoned_calls(0.0) if call.attempt is attempt), None)
+
+
+def _pool_blocked_s(blocking: list[ThreadCall]) -> float:
+    pools = {call.pool for call in blocking}
+    youngest_s = (min(call.age_s for call in blocking if call.pool is pool) for pool in pools)
+    return max(youngest_s, default=0.0)
 
 
 def _example(call: ThreadCall) -> str:

@@ -57,6 +57,14 @@ class ThreadCall:
             return self.function()
         finally:
             del _running[thread_id]
+            if self.blocks_pool:  # the pool has a free thread again
+                for call in _running.copy().values():
+                    call.blocks_pool &= call.pool is not self.pool
+
+    @property
+    def age_s(self) -> float:
+        """The time since it was abandoned, or otherwise since it began."""
+        return monotonic() - (self.abandoned_s or self.began_s)
 
     def abandon(self) -> None:
         """Record that nobody waits for the call any more."""
@@ -79,8 +87,7 @@ class ThreadCall:
 
 def has_young_calls() -> bool:
     """Return whether a call is running that doesn't count as hung yet, abandoned or not."""
-    earliest_s = monotonic() - HUNG_AFTER_S
-    return any((call.abandoned_s or call.began_s) > earliest_s for call in _running.copy().values())
+    return any(call.age_s < HUNG_AFTER_S for call in _running.copy().values())
 
 
 def abandoned_calls(min_s: float) -> list[ThreadCall]:

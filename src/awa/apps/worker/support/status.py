@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from uuid import UUID
 
 
@@ -41,6 +41,12 @@ class WorkerStatus:
     """These calls occupy all threads of a pool that other jobs need."""
     longest_s: float = 0.0
     """The time since the oldest of the running jobs was claimed."""
+    lost_s: float = field(default=0.0, compare=False)
+    """The time since the attempt of the oldest lost handler ended."""
+    abandoned_ages_s: tuple[float, ...] = ()
+    """The time since each of the abandoned calls was abandoned."""
+    pool_blocked_s: float = 0.0
+    """The age of the youngest of the calls that occupy a whole pool."""
 
     @property
     def running(self) -> int:
