@@ -251,9 +251,10 @@ async def _read(conn: Connection, predicate: Predicate, within: str, params: Row
     )
     params = {**predicate.params, **params, "max_bytes": PAGE_MAX_BYTES}
     with mapped_errors():
-        async with conn.cursor(binary=True, row_factory=dict_row) as cursor:
+        async with run.new_cursor(conn, statement, dict_row, binary=True) as cursor:
             # A prepared statement would be planned without the size of the range.
             await cursor.execute(statement, params, prepare=False)
+            page: Row
             (page,) = await cursor.fetchall()
     return page
 

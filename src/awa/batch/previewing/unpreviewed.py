@@ -21,6 +21,7 @@ from awa.batch.previewing import (
 )
 from awa.batch.selecting.candidates import matching
 from awa.batch.selecting.plan import ParsedOperation
+from awa.core.db.reading import without_jit
 from awa.core.db.run import Connection
 from awa.core.errors import TooSlow
 from awa.core.fleet.gather import gather
@@ -78,11 +79,12 @@ async def of_job(conn: Connection, op_kind: str, spec: Mapping[str, Any], job_id
     job_filter = JobFilter(ids=[job_id])
     change = Change(get(op_kind).model_construct(**spec), job_filter)
     jobs = replace(matching(change.spec, job_filter), jobs=sql.SQL("awa.job_places"))
-    counted = await consequence_counts.warnings(conn, change, jobs)
-    warnings = [consequence_words.text(case) for case in counted if case.jobs]
-    if spec.get("queue"):
-        moved = await groups.read(conn, change, jobs, hints=False)
-        warnings += moves.sentences(await moves.read(conn, change, moved.changing))
+    async with without_jit(conn):
+        counted = await consequence_counts.warnings(conn, change, jobs)
+        warnings = [consequence_words.text(case) for case in counted if case.jobs]
+        if spec.get("queue"):
+            moved = await groups.read(conn, change, jobs, hints=False)
+            warnings += moves.sentences(await moves.read(conn, change, moved.changing))
     return warnings
 
 

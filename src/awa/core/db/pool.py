@@ -20,7 +20,7 @@ from psycopg import IsolationLevel
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from psycopg_pool import AsyncConnectionPool, PoolTimeout
 
-from awa.core.db import disk, forwarding, own_pool, prepared, run
+from awa.core.db import disk, forwarding, jit, own_pool, prepared, run
 from awa.core.db.arrays import register_dumpers
 from awa.core.db.commits import take_unreplicated_error, watch_commits
 from awa.core.db.dead_connections import backend_start_s, has_input, response_limit
@@ -152,7 +152,7 @@ async def _configure(
     """Prepare a new connection, so that defaults of the role or the database do no harm.
 
     Behind a pooler, most settings of the session would reach other programs. The isolation level is
-    then set for each transaction.
+    then set for each transaction, and JIT for each statement.
     """
     await conn.set_autocommit(True)
     if first is not None:
@@ -168,7 +168,9 @@ async def _configure(
     backend_start_s[conn] = session["start_s"]
     if session["isolation"] not in READ_COMMITTED:
         run.needs_transaction.add(conn)
-    if may_prepare and session["own"] is not None:
+    if session["own"] is None:
+        jit.connections.add(conn)
+    elif may_prepare:
         prepared.allow(conn)
 
 
@@ -248,8 +250,9 @@ async def _borrow(pool: Pool, timeout_s: float | None) -> psycopg.AsyncConnectio
                 raise
             raise translate(problem) from timeout
         try:
-            if not isinstance(pool, OwnPool):  # it may have connected before Awa was loaded
-                register_dumpers(conn.adapters)
+            if not isinstance(pool, OwnPool):
+                register_dumpers(conn.adapters)  # it may have connected before Awa was loaded
+                jit.connections.add(conn)
             if not has_input(conn):
                 return conn
             await pool.check_connection(conn)

@@ -268,6 +268,22 @@ SELECT set_config('client_encoding', CASE current_setting('server_encoding')
           FROM pg_stat_get_activity(pg_backend_pid()) a WHERE a.pid = %(pid)s) AS start_s
 
 
+-- name: suspend_jit
+-- Keeps the server from compiling plans until restore_jit, or the end of the transaction.
+SELECT pg_catalog.set_config('awa.jit', pg_catalog.current_setting('jit'), true),
+       pg_catalog.set_config('jit', 'off', true)
+
+
+-- name: restore_jit
+-- Restores the setting that suspend_jit has changed.
+SELECT pg_catalog.set_config('jit', pg_catalog.current_setting('awa.jit'), true)
+
+
+-- name: disable_jit
+-- As suspend_jit, in a transaction of Awa's own. Unlike a query, it may precede BEGIN.
+SET LOCAL jit = off
+
+
 -- name: is_working
 -- Returns whether the server may be running a session's statement, or has only just finished it.
 -- params: pid, start_s (as in begin_session), age_s (the statement is older than this)

@@ -1,12 +1,12 @@
 """Read several things in one round trip, with a time limit."""
 
 from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final, Generic, TypeVar
 
-from psycopg import sql
+from psycopg import AsyncConnection, sql
 
 from awa.core.db import run
 from awa.core.db.errors import sqlstate
@@ -107,6 +107,21 @@ async def omitting_large(conn: Connection, factor: int | None = 1) -> AsyncItera
     async with conn.transaction():
         await run.row(conn, "db/omit_large", {"factor": factor})
         yield
+
+
+@asynccontextmanager
+async def without_jit(conn: Any) -> AsyncIterator[None]:
+    """Keep the block's plans from being compiled on a framework's connection.
+
+    This takes two round trips there. Other connections don't need it (see jit.py).
+    """
+    if isinstance(conn, AsyncConnection):
+        yield
+        return
+    async with nullcontext() if run.in_transaction(conn) else conn.transaction():
+        await run.row(conn, "db/suspend_jit")
+        yield
+        await run.row(conn, "db/restore_jit")
 
 
 async def clock(conn: Connection) -> datetime:

@@ -10,7 +10,7 @@ from psycopg import sql
 from psycopg.pq import TransactionStatus
 from psycopg.rows import dict_row, tuple_row
 
-from awa.core.db import catalog, prepared
+from awa.core.db import catalog, jit, prepared
 from awa.core.db.errors import mapped_errors, mapped_own_errors
 
 Connection = psycopg.AsyncConnection[Any]
@@ -33,6 +33,15 @@ def _transaction(conn: Connection) -> AbstractAsyncContextManager[object]:
     """Begin a transaction for a single statement, if it needs one."""
     alone = conn in needs_transaction and not in_transaction(conn)
     return conn.transaction() if alone else nullcontext()
+
+
+def new_cursor(
+    conn: Connection, statement: object, row_factory: Any, *, binary: bool = False
+) -> psycopg.AsyncCursor[Any]:
+    """Return a cursor for this statement, with which the server doesn't compile its plan."""
+    if jit.applies(conn, statement):
+        return jit.cursor(conn, binary=binary, row_factory=row_factory)
+    return conn.cursor(binary=binary, row_factory=row_factory)
 
 
 async def _execute(
@@ -63,9 +72,10 @@ async def value(conn: Connection, name: str, params: Params | None = None) -> An
 
 async def count(conn: Connection, name: str, params: Params | None = None) -> int:
     """Return how many rows a statement changed."""
+    text = catalog.text(name)
     with mapped_own_errors():
-        async with _transaction(conn):
-            cursor = await conn.execute(catalog.text(name), params)
+        async with _transaction(conn), new_cursor(conn, text, tuple_row) as cursor:
+            await cursor.execute(text, params)
             return cursor.rowcount
 
 
@@ -79,9 +89,10 @@ async def tuples(
     conn: Connection, name: str, params: Params | None = None, *, binary: bool = False
 ) -> Sequence[tuple[Any, ...]]:
     """Return all rows as tuples. Faster than `rows`."""
+    text = catalog.text(name)
     with mapped_own_errors():
-        async with _transaction(conn), conn.cursor(binary=binary, row_factory=tuple_row) as cursor:
-            await _execute(conn, cursor, catalog.text(name), params)
+        async with _transaction(conn), new_cursor(conn, text, tuple_row, binary=binary) as cursor:
+            await _execute(conn, cursor, text, params)
             return await cursor.fetchall()
 
 
@@ -108,7 +119,7 @@ async def rows_of(
 ) -> list[Row]:
     """Return all rows of a composed statement as dictionaries."""
     with mapped_own_errors():
-        async with _transaction(conn), conn.cursor(row_factory=dict_row) as cursor:
+        async with _transaction(conn), new_cursor(conn, statement, dict_row) as cursor:
             await _execute(conn, cursor, statement, params)
             return await _fetch(cursor)
 
@@ -120,20 +131,26 @@ async def rows_of_all(
     with mapped_own_errors():
         cursors = []
         async with _transaction(conn), conn.pipeline():
+            if conn in jit.connections:
+                await conn.execute(catalog.text("db/suspend_jit"))
             for composed, params in statements:
                 cursor = conn.cursor(row_factory=dict_row)
                 await cursor.execute(cast("sql.Composed", composed), params)
                 cursors.append(cursor)
+            if conn in jit.connections:
+                await conn.execute(catalog.text("db/restore_jit"))
         return [await cursor.fetchall() for cursor in cursors]
 
 
 async def together(conn: Connection, statements: Sequence[Statement]) -> list[list[Row]]:
-    """As `rows_of_all`, for transactions that hold locks. May contain `BEGIN` and `COMMIT`.
+    """As `rows_of_all`, for Awa's transactions that hold locks. May contain `BEGIN` and `COMMIT`.
 
     The statements are one message, so the driver quotes their values. A pipeline consists of many
     messages, and the server's `idle_in_transaction_session_timeout` doesn't apply between or after
     them: a suspended process would keep its locks.
     """
+    settings = [(statement("db/disable_jit"), None)] if conn in jit.connections else []
+    statements = [*settings, *statements]
     with mapped_own_errors():
         async with psycopg.AsyncClientCursor(conn, row_factory=dict_row) as cursor:
             await cursor.execute("\n;".join(cursor.mogrify(*query) for query in statements))
@@ -141,7 +158,7 @@ async def together(conn: Connection, statements: Sequence[Statement]) -> list[li
             for _ in statements:
                 results.append(await _fetch(cursor))
                 cursor.nextset()
-            return results
+            return results[len(settings) :]
 
 
 async def _fetch(cursor: psycopg.AsyncCursor[Row]) -> list[Row]:

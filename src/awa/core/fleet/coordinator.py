@@ -13,7 +13,7 @@ from uuid import UUID
 from psycopg import sql
 
 from awa.core import json
-from awa.core.db import run
+from awa.core.db import catalog, run
 from awa.core.db.arrays import json_array
 from awa.core.db.citus import SETUP_COMMAND, SETUP_TEMPLATE, is_coordinator
 from awa.core.db.errors import mapped_errors, sqlstate
@@ -80,7 +80,7 @@ class _Delegation(Route):
         super().__init__(conn)
         self._key = key
         self._checks = checks
-        self._statement = run.statement("fleet/citus_enqueue").format(key_type=sql.SQL(key_type))
+        self._statement = catalog.text("fleet/citus_enqueue").format(key_type=key_type)
 
     async def enqueue(self, jobs: Sequence[NewJob]) -> Sequence[tuple[Any, ...]]:
         request = {"options": [job.options for job in jobs], **self._checks}
