@@ -183,9 +183,13 @@ soak: $(STAMP) ## Run the long versions of the random tests
 essential: $(STAMP) ## Run the long tests that every change has to pass, on PostgreSQL 15
 	$(ON_PG15) $(PYTEST) -m "long and essential" tests/{concurrency,guarantees,stress,upgrades} $(ARGS)
 
+.PHONY: pooler
+pooler: $(STAMP) ## Check that PostgreSQL 15 compiles no statement (JIT) behind PgBouncer
+	$(ON_PG15) $(REPEAT) $(BIN)/python -m pytest -n 2 -m compilation tests/pooler $(ARGS)
+
 .PHONY: long
 long: $(STAMP) ## Run the other long tests, on PostgreSQL 15
-	$(ON_PG15) $(PYTEST) -m "long and not essential and not deployment and not soak" $(ARGS)
+	$(ON_PG15) $(PYTEST) -m "long and not essential and not compilation and not deployment and not soak" $(ARGS)
 
 .PHONY: deployment
 deployment: $(DEPLOYMENT_STAMP) ## Validate and run the files in deploy; installs nginx and other programs
@@ -228,6 +232,7 @@ recording: $(STAMP) ## The first step of `make selection`; needs Python 3.12
 
 LOWEST_TESTS := tests/contrib/celery/test_{tasks,command,ticks}.py tests/contrib/test_oidc.py \
     tests/core/db/test_{own_pool,budget,reconnecting,listener}.py tests/core/test_{metrics,list_files}.py \
+    tests/pooler/test_jit.py \
     tests/{contrib,monitoring}/test_opentelemetry.py tests/monitoring/test_paging.py \
     tests/apps/client/test_function_tasks.py tests/apps/commands/test_{commands,reload}.py \
     tests/apps/server/test_{server,wire}.py tests/toolkit/console/test_every_page.py
@@ -264,7 +269,7 @@ dist: $(DIST)/.made ## Build the sdist and the wheel in dist, and check them; up
 	$(DIST)/bin/python -m tests.package.check
 
 .PHONY: ci
-ci: site test sql-check rest essential pg15 canonical lowest ## Run everything that a change has to pass
+ci: site test sql-check rest essential pooler pg15 canonical lowest ## Run everything that a change has to pass
 
 .PHONY: ci-full
 ci-full: ci long pg15-rest canonical-rest newest compat deployment dist ## Run everything that a release has to pass

@@ -1,11 +1,13 @@
 """PgBouncer in transaction mode between the test and its database."""
 
+import os
 import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import NoReturn
 
 import psycopg
 import pytest
@@ -44,9 +46,9 @@ def pooler(
     database_url: str, mode: str = "transaction", connections: int = SERVER_CONNECTIONS
 ) -> Iterator[str]:
     """Start PgBouncer in front of this database, and yield the URL that leads through it."""
-    program = shutil.which("pgbouncer") or shutil.which("pgbouncer", path="/usr/sbin")
+    program = find_pgbouncer()
     if program is None:
-        pytest.skip("PgBouncer is not installed")
+        skip_unless_required("PgBouncer is not installed")
     folder = Path(tempfile.mkdtemp(prefix="awa-pooler-", dir=temporary_base()))
     try:
         process = start(program, folder, database_url, mode, connections)
@@ -59,6 +61,18 @@ def pooler(
             process.wait()
     finally:
         shutil.rmtree(folder)
+
+
+def find_pgbouncer() -> str | None:
+    """Return the path of PgBouncer, if it is installed."""
+    return shutil.which("pgbouncer") or shutil.which("pgbouncer", path="/usr/sbin")
+
+
+def skip_unless_required(reason: str) -> NoReturn:
+    """Skip a test for a missing program. In CI, fail instead."""
+    if os.environ.get("AWA_TEST_POOLER") == "required":
+        pytest.fail(reason)
+    pytest.skip(reason)
 
 
 def start(
