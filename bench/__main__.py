@@ -25,7 +25,16 @@ from awa.embedded.temporary import temporary_server
 from bench import table
 from bench.lines import Figure, LineResult
 from bench.peers import BenchError, compile_source, node_systems, released
-from bench.publish import LZ4_ROW, NUMBERS, PUBLISHED_ROUNDS, ROOT, check_run, publish, read_runs
+from bench.publish import (
+    LZ4_ROW,
+    NUMBERS,
+    OTHER_SERVER,
+    PUBLISHED_ROUNDS,
+    ROOT,
+    check_run,
+    publish,
+    read_runs,
+)
 from bench.regressions import Figures, measure_with, regressions
 from bench.rows import LINES, RELEASE_ROWS, ROWS
 from bench.testbed import LZ4_PG_BIN, SERVER_SETTINGS, Testbed, lz4_binaries
@@ -61,8 +70,9 @@ def _check_before_publishing(options: argparse.Namespace) -> None:
     """Raise BenchError now, instead of after a long run."""
     read_runs(options.saved)
     check_run(options.rows, options.rounds)
-    if LZ4_ROW in options.rows and not lz4_binaries():
-        raise BenchError(f"publishing the row {LZ4_ROW} needs {LZ4_PG_BIN}")
+    for row in OTHER_SERVER:
+        if row in options.rows and not lz4_binaries():
+            raise BenchError(f"publishing the row {row} needs {LZ4_PG_BIN}")
     if {LZ4_ROW, "drain"}.intersection(options.rows) and not node_systems():
         raise BenchError("publishing a drain needs Node.js 22.18 or newer, for Graphile Worker")
 

@@ -16,7 +16,9 @@ STORE, NUMBERS = "bench/published.json", "docs/explain/numbers.md"
 CHART, README = "docs/images/drain.svg", "README.md"
 BUDGETS = "bench/budgets.md"
 PUBLISHED_ROUNDS = 5  # the minimum
-LZ4_ROW = "payloads"  # the only row that doesn't use the embedded server
+LZ4_ROW = "payloads"
+# The rows that don't use the embedded server, and what they need the other server for.
+OTHER_SERVER = {LZ4_ROW: "lz4", "pooled-previews": "LLVM", "pooled-traffic": "LLVM"}
 
 
 def publish(paths: Sequence[Path], root: Path = ROOT) -> None:
@@ -95,7 +97,8 @@ def _format(line: Line, figure: Figure, run: dict[str, Any]) -> PublishedFigure:
 
 def _describe(run: dict[str, Any], row: str) -> str:
     machine = run["machine"]
-    server = f"{run['lz4_server']} with lz4" if row == LZ4_ROW else machine["server"]
+    feature = OTHER_SERVER.get(row)
+    server = f"{run['lz4_server']} with {feature}" if feature else machine["server"]
     return (
         f"Awa {run['version']}, {run['rounds']} rounds on {run['at'][:10]}. {machine['cores']} cores "
         f"of {machine['processor']}, {machine['memory_gib']} GiB, {machine['system']}, "

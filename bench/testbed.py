@@ -7,7 +7,7 @@ starts with a checkpoint, so that it isn't charged for earlier writes.
 import os
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +21,7 @@ from awa.embedded.temporary import temporary_server
 from bench.cpu import process_cpu_s
 from bench.peers import BenchError, System, run
 from bench.statements import statement
+from tests.pooler.conftest import find_pgbouncer, pooler
 
 # The same for every system. No checkpoint happens during a measurement. WAL files are reused, as on
 # a server that has run for a while, because commits wait for the creation of new ones.
@@ -37,6 +38,7 @@ SERVER_SETTINGS = {
 POSTGRES_DEFAULTS = {
     "shared_buffers": "128MB",
     "max_wal_size": "1GB",
+    "min_wal_size": "80MB",
     "checkpoint_timeout": "5min",
     "random_page_cost": "4",
     "jit": "on",
@@ -45,6 +47,7 @@ POSTGRES_DEFAULTS = {
 SETTLE_S = 0.1
 SETTLE_TIMEOUT_S = 10.0
 LZ4_PG_BIN = "LZ4_PG_BIN"
+PGBOUNCER_POOL_SIZE = 20  # its default
 
 
 def lz4_binaries() -> PostgresBinaries | None:
@@ -54,6 +57,13 @@ def lz4_binaries() -> PostgresBinaries | None:
         return binaries_in(Path(folder)) if folder else None
     except AwaError as error:
         raise BenchError(f"{LZ4_PG_BIN} must be a bin folder of PostgreSQL: {error}") from error
+
+
+def pgbouncer(url: str) -> AbstractContextManager[str]:
+    """Start PgBouncer in transaction mode, and yield the database's URL through it."""
+    if find_pgbouncer() is None:
+        raise BenchError("this row needs PgBouncer")
+    return pooler(url, connections=PGBOUNCER_POOL_SIZE)
 
 
 class Testbed:
@@ -138,10 +148,14 @@ class Testbed:
             yield Testbed(server, quick=False, rounds=self.rounds, log=self.log)
 
     @contextmanager
-    def with_lz4(self) -> Iterator["Testbed | None"]:
-        """Yield a testbed whose server has lz4. Without one, only a quick run gets a testbed."""
+    def with_lz4(self, *, defaults: bool = False) -> Iterator["Testbed | None"]:
+        """Yield a testbed whose server has lz4. Without one, only a quick run gets a testbed.
+
+        With `defaults`, the server has PostgreSQL's default settings.
+        """
         if binaries := lz4_binaries():
-            with temporary_server(settings=SERVER_SETTINGS, binaries=binaries) as server:
+            settings = SERVER_SETTINGS | POSTGRES_DEFAULTS if defaults else SERVER_SETTINGS
+            with temporary_server(settings=settings, binaries=binaries) as server:
                 yield Testbed(server, quick=self.quick, rounds=self.rounds, log=self.log)
         else:
             self.log(f"{LZ4_PG_BIN} doesn't name a PostgreSQL with lz4")

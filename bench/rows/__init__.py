@@ -25,6 +25,7 @@ RELEASE_SECTIONS = {
     "Bulk operations": ("cancel", "operations", "move", "export"),
     "A flooded queue": ("flood",),
     "Searches": ("searches",),
+    "Behind PgBouncer": ("pooled-previews", "pooled-traffic"),
 }
 RELEASE_ROWS = tuple(row for rows in RELEASE_SECTIONS.values() for row in rows)
 

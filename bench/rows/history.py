@@ -29,6 +29,11 @@ def awa_quiet_day(testbed: Testbed, url: str) -> None:
     _write_awa(testbed, url, testbed.scaled(JOBS, QUICK_JOBS) // 100)
 
 
+def awa_tenth_day(testbed: Testbed, url: str) -> None:
+    """Leave a tenth of the jobs of `awa_day`."""
+    _write_awa(testbed, url, testbed.scaled(JOBS, QUICK_JOBS) // 10)
+
+
 def procrastinate_day(testbed: Testbed, url: str) -> None:
     """Leave each job and its three events."""
     _write_peer(testbed, url, PROCRASTINATE, "day_procrastinate")

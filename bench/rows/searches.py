@@ -79,8 +79,8 @@ LINES = (
 def measure(testbed: Testbed) -> dict[str, Figure]:
     """Compare each search with a scan, and a change with one after a hundredth of the history."""
     with (
-        _incident(testbed, "day", history.awa_day) as url,
-        _incident(testbed, "quiet_day", history.awa_quiet_day) as quiet_url,
+        incident(testbed, "day", history.awa_day) as url,
+        incident(testbed, "quiet_day", history.awa_quiet_day) as quiet_url,
     ):
         recent = testbed.value(url, "day_recent")
         scan = partial(testbed.value, url, "day_scan")
@@ -90,11 +90,11 @@ def measure(testbed: Testbed) -> dict[str, Figure]:
         }
         turns = {key: partial(_server_s, testbed, url, action) for key, action in actions.items()}
         cpu_s = in_turns(testbed.rounds, turns)
-        changes = {one: partial(_change_s, testbed, one, cycle((1, 3))) for one in (url, quiet_url)}
-        change_s = in_turns(testbed.rounds, changes)
+        changes = {one: partial(change_s, testbed, one, cycle((1, 3))) for one in (url, quiet_url)}
+        elapsed_s = in_turns(testbed.rounds, changes)
         undo = _undo_preview(testbed, url)
     figures = {f"{ROW}-{key}": Figure.of(cpu_s[key], "s", cpu_s["scan"]) for key in SEARCHES}
-    change = Figure.of(change_s[url], "s", change_s[quiet_url])
+    change = Figure.of(elapsed_s[url], "s", elapsed_s[quiet_url])
     return figures | {f"{ROW}-change": change, f"{ROW}-undo": undo}
 
 
@@ -105,7 +105,7 @@ def _undo_preview(testbed: Testbed, url: str) -> Figure:
         "change": ["set-priority", "arg:tenant=t7", "--priority", "4"],
     }
     turns = {
-        key: partial(_server_s, testbed, url, partial(_find, url, ["bulk", *words, "--preview"]))
+        key: partial(_server_s, testbed, url, partial(find, url, ["bulk", *words, "--preview"]))
         for key, words in commands.items()
     }
     cpu_s = in_turns(testbed.rounds, turns)
@@ -113,7 +113,7 @@ def _undo_preview(testbed: Testbed, url: str) -> Figure:
 
 
 @contextmanager
-def _incident(testbed: Testbed, name: str, fill: Callable[[Testbed, str], None]) -> Iterator[str]:
+def incident(testbed: Testbed, name: str, fill: Callable[[Testbed, str], None]) -> Iterator[str]:
     """Yield the URL of a database with this history, and with failed and waiting jobs."""
     failed, waiting = (
         testbed.scaled(FAILED_JOBS, QUICK_JOBS),
@@ -143,10 +143,10 @@ def _server_s(testbed: Testbed, url: str, action: Callable[[], object]) -> float
 def _search(url: str, search: Search, recent: str) -> None:
     terms = search.terms.format(recent=recent)
     command = ["bulk", search.operation, "--preview"] if search.operation else ["job", "list"]
-    _find(url, [*command, terms])
+    find(url, [*command, terms])
 
 
-def _find(url: str, command: list[str]) -> None:
+def find(url: str, command: list[str]) -> None:
     """Run a list or a preview, which must find jobs."""
     name = " ".join(command)
     done = subprocess.run(
@@ -165,7 +165,7 @@ def _find(url: str, command: list[str]) -> None:
         raise BenchError(f"{name} has found no job")
 
 
-def _change_s(testbed: Testbed, url: str, priorities: Iterator[int]) -> float:
+def change_s(testbed: Testbed, url: str, priorities: Iterator[int]) -> float:
     """Give the available and scheduled jobs of one tenant the next priority."""
     spec, job_filter = {"priority": next(priorities)}, {"args_contains": {"tenant": "t7"}}
     request = {"op_kind": "set_priority", "spec": spec, "filter": job_filter}

@@ -31,7 +31,7 @@ from bench.peers import (
 )
 from bench.rows import history
 from bench.statements import statement
-from bench.testbed import Testbed
+from bench.testbed import Testbed, pgbouncer
 
 RATE = 30
 WARM_UP_S, MEASURED_S = 8, 20
@@ -58,13 +58,16 @@ class Case(NamedTuple):
     variant: str = "simple"
     rate: int = RATE
     producers: int = 1
+    is_pooled: bool = False
 
     def __str__(self) -> str:
         slots = " with one slot each" if self.slots == 1 else ""
         day = ", a day of history" if self.has_history else ""
         jobs = f", {self.variant} jobs" if self.variant != "simple" else ""
         rate = f", {self.rate} jobs a second" if self.rate != RATE else ""
-        return f"{self.workers} worker{'s' if self.workers > 1 else ''}{slots}{day}{jobs}{rate}"
+        pooled = ", PgBouncer" if self.is_pooled else ""
+        workers = f"{self.workers} worker{'s' if self.workers > 1 else ''}"
+        return f"{workers}{slots}{day}{jobs}{rate}{pooled}"
 
 
 # For each line: the field to compare, Awa's case, and the case that it is compared with.
@@ -190,6 +193,8 @@ def run_case(testbed: Testbed, case: Case) -> dict[str, float]:
         else:  # an empty database
             run(system, "install", url, library=name)
         start = partial(running, system, url=url, library=name, variant=case.variant)
+        if case.is_pooled:
+            start = partial(start, url=stack.enter_context(pgbouncer(url)), listen_url=url)
         workers = [stack.enter_context(start("run_worker", slots=case.slots)) for _ in range(count)]
         time.sleep(2 + count)
         for worker in workers:

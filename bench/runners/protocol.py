@@ -45,6 +45,8 @@ class Request:
     """The `op_kind`, `spec` and `filter` of operations to run. `undo` undoes the previous one."""
     previews: int = 0
     """How often to preview each of them first."""
+    listen_url: str | None = None
+    """The URL for Awa's notifications, if `url` leads through a pooler."""
     library: str = ""
     """The system to use, in a program that knows several."""
     slots: int = 10

@@ -48,7 +48,7 @@ async def fail_once(sent: float, takes: float) -> None:
 async def _awa(request: protocol.Request) -> Queue:
     import awa
 
-    client = awa.AsyncClient(request.url)
+    client = awa.AsyncClient(request.url, listen_url=request.listen_url)
     if request.variant == "retried":
         task = client.task(queue="bench", backoff=RETRY_DELAY_S)(fail_once)
     else:

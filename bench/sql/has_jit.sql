@@ -1,0 +1,2 @@
+-- Whether the server can compile plans.
+SELECT pg_jit_available()
