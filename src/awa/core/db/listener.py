@@ -19,6 +19,7 @@ from awa.core.db import prepared, run
 from awa.core.db.dead_connections import disconnect, response_limit
 from awa.core.errors import AwaError
 from awa.core.support.waiting import wait
+from awa.core.telemetry.background import trace_only_jobs
 
 PING_INTERVAL_S: Final = 60.0
 
@@ -50,6 +51,7 @@ class Listener:
         # Pgpool-II looks like a direct connection, and can hang if a notification arrives during a
         # prepared statement.
         prepared.forbid(connection)
+        trace_only_jobs(connection)
         self.lost.clear()
         self._connection = connection
         connection.add_notify_handler(lambda n: self._on_notify(n.channel, n.payload))

@@ -30,6 +30,7 @@ from awa.core.db.loaders import register_loaders
 from awa.core.db.own_pool import Configure, FailFastPool, OwnPool, application_configure
 from awa.core.db.urls import checked
 from awa.core.support.waiting import in_daemon_thread
+from awa.core.telemetry.background import suppressed, trace_only_jobs
 
 CONNECT_TIMEOUT_S = 10.0
 POOL_TIMEOUT_S = 30.0
@@ -148,6 +149,7 @@ async def _configure(
     private: bool,
     may_prepare: bool,
     first: Configure | None = None,
+    is_background: bool = False,
 ) -> None:
     """Prepare a new connection, so that defaults of the role or the database do no harm.
 
@@ -157,11 +159,13 @@ async def _configure(
     await conn.set_autocommit(True)
     if first is not None:
         await first(conn)
+    if is_background:
+        trace_only_jobs(conn)
     register_loaders(conn)
     watch_commits(conn)
     forwarding.add_outbox(conn)
     await conn.set_isolation_level(IsolationLevel.READ_COMMITTED)
-    with response_limit(conn):
+    with response_limit(conn), suppressed():
         if private:
             await run.row(conn, "db/pin_search_path", {"pid": conn.info.backend_pid})
         (session,) = await run.rows(conn, "db/begin_session", {"pid": conn.info.backend_pid})
@@ -290,7 +294,9 @@ def pool_like(pool: Pool, max_size: int, *, private: bool = True) -> OwnPool:
         max_idle=own_pool.UNUSED_MAX_S if private else CLIENT_UNUSED_MAX_S,
         reconnect_timeout=RECONNECT_TIMEOUT_S,
         open=False,
-        configure=partial(_configure, private=private, may_prepare=may_prepare, first=first),
+        configure=partial(
+            _configure, private=private, may_prepare=may_prepare, first=first, is_background=private
+        ),
     )
     copy.copied_configure, copy.may_prepare = first, may_prepare
     return copy
