@@ -39,6 +39,9 @@ class NamedCache(BaseCache):
     def close(self):
         self.closes += 1
 
+    def __getitem__(self, key):
+        return self.get(key)
+
 
 @pytest.fixture(params=["plain", "django"])
 def worker(request, django_db, client):
@@ -192,11 +195,12 @@ async def test_borrowed_backend_behaves_like_the_backend(worker):
             inspect.iscoroutinefunction(backend.aget),
             type(copy.copy(backend)) is NamedCache,
             "key" in cache,
+            backend["key"] == backend.name,
             "other" not in caches,
             (mocked, read()) == ("mocked", backend.name),
         ]
 
-    assert await results(worker, await examine.enqueue_many([()] * 2)) == [[True] * 7] * 2
+    assert await results(worker, await examine.enqueue_many([()] * 2)) == [[True] * 8] * 2
 
 
 async def test_closing_the_caches_opens_no_unused_one(worker):

@@ -14,7 +14,7 @@ from __future__ import annotations
 import threading
 from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar
-from functools import wraps
+from functools import cache, partialmethod, wraps
 from inspect import iscoroutinefunction, isfunction, isroutine
 from types import SimpleNamespace
 from typing import Any, Final, NamedTuple, SupportsIndex
@@ -141,14 +141,27 @@ class _Handle:
     def __delattr__(self, name: str) -> None:
         delattr(self._awa_backend, name)
 
-    def __contains__(self, key: object) -> bool:
-        return key in self._awa_backend
-
     def __reduce_ex__(self, protocol: SupportsIndex) -> Any:  # for `copy`
         return self._awa_backend.__reduce_ex__(protocol)
 
     def __repr__(self) -> str:
         return repr(self._awa_backend)
+
+
+@cache
+def _handle_class(backend_class: type) -> type[_Handle]:
+    """Return a handle's class with a backend's special methods. Python finds those only there."""
+    methods = {
+        name: partialmethod(_call_backend, name)
+        for name in dir(backend_class)
+        if name.startswith("__") and name != "__del__" and not hasattr(_Handle, name)
+        if isfunction(getattr(backend_class, name, None))
+    }
+    return type(_Handle.__name__, (_Handle,), {"__slots__": (), **methods})
+
+
+def _call_backend(handle: _Handle, name: str, /, *args: Any, **kwargs: Any) -> Any:
+    return handle.__getattr__(name)(*args, **kwargs)
 
 
 class _Loan(NamedTuple):
@@ -190,7 +203,7 @@ class _LoopPool:
         else:
             backend = caches.create_connection(self._alias)
             settings = _settings_of(backend)
-        handle = _Handle(backend)
+        handle = _handle_class(type(backend))(backend)
         self._loans.append(_Loan(backend, settings, ref(handle), ref(scope)))
         return handle
 
