@@ -55,7 +55,7 @@ def _replacement_waits(workers: list[Row]) -> Finding:
         f"The replacement of {quantity(len(workers), 'worker process')} has to wait",
         f"On {some(reasons)}.",
         "Wait for the long jobs, or cancel them. To avoid this, run long jobs in a worker of their "
-        "own.",
+        "own. If a new process can't start, see the worker's log.",
         "awa job list --state running",
         page="runtimes",
     )
