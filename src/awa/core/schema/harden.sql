@@ -107,7 +107,8 @@ BEGIN
     FOR command IN
         -- A body in quotes looks up its names when it runs. A standard body (RETURN, BEGIN ATOMIC)
         -- was bound to pg_catalog when it was created, and can be inlined.
-        SELECT format('ALTER FUNCTION %s SET search_path = pg_catalog, pg_temp',
+        -- Whoever calls a function, compiling its plans (jit) takes longer than running them.
+        SELECT format('ALTER FUNCTION %s SET search_path = pg_catalog, pg_temp SET jit = off',
                       p.oid::regprocedure)
           FROM pg_proc p
          WHERE p.pronamespace = 'awa'::regnamespace AND p.prokind = 'f' AND p.prosqlbody IS NULL
