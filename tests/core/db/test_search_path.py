@@ -75,7 +75,7 @@ def test_procedures_qualify_every_function_and_operator(rows: Rows) -> None:
 def test_functions_that_are_one_expression_can_be_inlined(rows: Rows) -> None:
     assert not rows(f"""
         SELECT proname {ROUTINES} AND prosrc ~ '^\\s*SELECT' AND prosrc !~ 'FROM|WHERE'
-           AND NOT proretset AND cardinality(proconfig) = 1"""), "write RETURN instead of AS $$"
+           AND NOT proretset AND cardinality(proconfig) = 2"""), "write RETURN instead of AS $$"
 
 
 @pytest.mark.parametrize(

@@ -52,7 +52,7 @@ connections: Final[WeakSet[psycopg.AsyncConnection[Any]]] = WeakSet()
 
 def applies(conn: psycopg.AsyncConnection[Any], statement: object) -> bool:
     """Return whether this statement needs `cursor`. Every composed statement does."""
-    if conn not in connections or not IS_SUPPORTED:
+    if conn not in connections or not (IS_SUPPORTED and isinstance(conn.cursor_factory, type)):
         return False
     if not isinstance(statement, str):
         return True

@@ -2,17 +2,18 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 from weakref import WeakSet
 
 import psycopg
 from psycopg import sql
 from psycopg.pq import TransactionStatus
-from psycopg.rows import dict_row, tuple_row
+from psycopg.rows import AsyncRowFactory, dict_row, tuple_row
 
 from awa.core.db import catalog, jit, prepared
 from awa.core.db.errors import mapped_errors, mapped_own_errors
 
+T = TypeVar("T")
 Connection = psycopg.AsyncConnection[Any]
 Borrow = Callable[[], AbstractAsyncContextManager[Connection]]
 Row = dict[str, Any]
@@ -36,8 +37,8 @@ def _transaction(conn: Connection) -> AbstractAsyncContextManager[object]:
 
 
 def new_cursor(
-    conn: Connection, statement: object, row_factory: Any, *, binary: bool = False
-) -> psycopg.AsyncCursor[Any]:
+    conn: Connection, statement: object, row_factory: AsyncRowFactory[T], *, binary: bool = False
+) -> psycopg.AsyncCursor[T]:
     """Return a cursor for this statement, with which the server doesn't compile its plan."""
     if jit.applies(conn, statement):
         return jit.cursor(conn, binary=binary, row_factory=row_factory)
