@@ -104,7 +104,7 @@ END $$;
 -- bound: one item for each active operation
 CREATE OR REPLACE FUNCTION awa.removal_of(p_job bigint) RETURNS uuid
 LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     o record;
 BEGIN

@@ -97,7 +97,7 @@ LANGUAGE sql IMMUTABLE
 -- bound: the held keys; for ended jobs, finished_jobs; for completed ones, also the ring
 -- params: available (which stands for all waiting jobs), failed (also for cancelled) or completed
 CREATE OR REPLACE FUNCTION awa.jobs_with_unique_key(p_state text) RETURNS int8multirange
-LANGUAGE sql STABLE SET jit = off AS $$
+LANGUAGE sql STABLE AS $$
     SELECT range_agg(int8range(k.job_id, k.job_id + 1))
       FROM (SELECT u.job_id FROM awa.unique_keys u WHERE p_state = 'available'
             UNION ALL
@@ -111,7 +111,7 @@ $$;
 -- Returns the jobs with a concurrency key that haven't ended.
 -- bound: the admitted and the deferred jobs
 CREATE OR REPLACE FUNCTION awa.jobs_with_concurrency_key() RETURNS int8multirange
-LANGUAGE sql STABLE SET jit = off AS $$
+LANGUAGE sql STABLE AS $$
     SELECT range_agg(int8range(k.job_id, k.job_id + 1))
       FROM (SELECT a.job_id FROM awa.concurrency_admissions a
             UNION ALL
@@ -121,7 +121,7 @@ $$;
 -- Returns the waiting jobs with an ordering key, and some that have ended.
 -- bound: the ring and the deferred jobs
 CREATE OR REPLACE FUNCTION awa.jobs_with_ordering_key() RETURNS int8multirange
-LANGUAGE sql STABLE SET jit = off AS $$
+LANGUAGE sql STABLE AS $$
     SELECT range_agg(int8range(k.job_id, k.job_id + 1))
       FROM (SELECT r.job_id FROM awa.ready_entries r WHERE r.route_shard IS NOT NULL
             UNION ALL
@@ -132,7 +132,7 @@ $$;
 -- index: batch_operation_items and finished_jobs primary keys
 -- bound: the operations, and the items of the dedupes among them
 CREATE OR REPLACE FUNCTION awa.jobs_kept_by_dedupes() RETURNS int8multirange
-LANGUAGE sql STABLE SET jit = off AS $$
+LANGUAGE sql STABLE AS $$
     SELECT range_agg(int8range(i.kept_id, i.kept_id + 1))
       FROM awa.batch_operations o
      CROSS JOIN LATERAL (SELECT x.job_id, (x.before -> 'duplicate_of')::bigint AS kept_id

@@ -49,7 +49,7 @@ LANGUAGE sql STABLE
 -- bound: the range
 CREATE OR REPLACE FUNCTION awa.jobs_to_search(p_value text, p_from bigint, p_below bigint)
 RETURNS SETOF bigint
-LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE sql STABLE SET enable_seqscan = off AS $$
     SELECT unnest(awa.jobs_that_may_mention(ARRAY[p_value], p_from, p_below))
     UNION
     SELECT r.job_id FROM awa.job_records r

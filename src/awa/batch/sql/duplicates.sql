@@ -100,7 +100,7 @@ CREATE OR REPLACE FUNCTION awa.cancel_duplicates(
     p_slots smallint[])
 RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     now_ constant timestamptz := clock_timestamp();
     outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);

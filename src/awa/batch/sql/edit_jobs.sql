@@ -71,7 +71,7 @@ $$;
 -- Returns for each job moved, its skip_reason, or the result of awa.key_conflicts.
 CREATE OR REPLACE FUNCTION awa.apply_edits(p_edits awa.job_edit[]) RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off
 SET work_mem = '32MB' AS $$  -- so that a chunk's arguments aren't written to a temporary file
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
@@ -217,7 +217,7 @@ CREATE OR REPLACE FUNCTION awa.edit_arguments(
     p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[], p_spec jsonb)
 RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);
     started constant bigint[] := awa.with_journal(p_ids);
@@ -267,7 +267,7 @@ CREATE OR REPLACE FUNCTION awa.undo_edits(
     p_operation uuid, p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[])
 RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off
 SET work_mem = '32MB' AS $$
 DECLARE
     outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);

@@ -6,7 +6,7 @@
 -- bound: the given jobs
 CREATE OR REPLACE FUNCTION awa.note_erased_tasks(p_operation uuid, p_ids bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 BEGIN
     p_ids := ARRAY(SELECT c.job_id FROM awa.celery_jobs c WHERE c.job_id = ANY (p_ids));
     IF p_ids = '{}' THEN RETURN; END IF;
@@ -38,7 +38,7 @@ $$;
 -- A waiting join stays while its chord has other parts, because it has to report the failure.
 CREATE OR REPLACE FUNCTION awa.erase_derived(p_operation uuid, p_from bigint, p_below bigint)
 RETURNS boolean
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
     canvas constant text[] := '{celery,_call,secret_canvas}';
     earlier bigint[];

@@ -13,7 +13,7 @@ CREATE OR REPLACE FUNCTION awa.erase_jobs(
     p_rest bigint[], p_running bigint[], p_completed bigint[])
 RETURNS TABLE (job_id bigint, outcome text)
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
@@ -148,7 +148,7 @@ END $$;
 -- bound: the given rows
 CREATE OR REPLACE FUNCTION awa.gone_jobs(p_ids bigint[]) RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 BEGIN
     IF p_ids = '{}' THEN RETURN p_ids; END IF;
     RETURN ARRAY(
@@ -164,7 +164,7 @@ END $$;
 -- bound: the given jobs; the bound of awa.erase_records
 CREATE OR REPLACE FUNCTION awa.erase_traces(p_operation uuid, p_ids bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 BEGIN
     IF p_ids = '{}' THEN RETURN; END IF;
     p_ids := ARRAY(SELECT unnest(p_ids) ORDER BY 1);

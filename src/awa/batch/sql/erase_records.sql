@@ -93,8 +93,7 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.erase_records(p_operation uuid, p_ids bigint[], p_only uuid)
 RETURNS void
 LANGUAGE plpgsql VOLATILE SECURITY DEFINER
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     jobs constant int := cardinality(p_ids);
     touched uuid[];
@@ -142,7 +141,7 @@ END $$;
 -- are gone. Deletes these values from reports, and uploaded lists that no operation uses.
 -- bound: the operations, their events and reports, the rules and the stored lists
 CREATE OR REPLACE FUNCTION awa.erase_mentions(p_operation uuid) RETURNS void
-LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET enable_seqscan = on SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET enable_seqscan = on AS $$
 DECLARE
     -- Up to this many values are also found inside of words, if they aren't too short.
     parts_max constant int := 100;

@@ -216,7 +216,7 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.overruled_jobs(p_operation uuid, p_ids bigint[])
 RETURNS TABLE (job_id bigint, reason text)
 LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     operation awa.batch_operations;
     first awa.batch_operations;

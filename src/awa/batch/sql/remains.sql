@@ -27,7 +27,7 @@ LANGUAGE sql STABLE
 CREATE OR REPLACE FUNCTION awa.jobs_that_may_mention(p_values text[], p_from bigint, p_below bigint)
 RETURNS bigint[]
 LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     marks constant text[] := awa.mention_patterns('{}');
     patterns constant text[] := awa.mention_patterns(p_values);
@@ -57,7 +57,7 @@ END $$;
 -- bound: the range
 CREATE OR REPLACE FUNCTION awa.remains_in_jobs(p_values text[], p_from bigint, p_below bigint)
 RETURNS TABLE (place text, name text)
-LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE sql STABLE SET enable_seqscan = off AS $$
     WITH suspects AS MATERIALIZED (
         SELECT awa.jobs_that_may_mention(p_values, p_from, p_below) AS ids
     )
@@ -148,7 +148,7 @@ $$;
 -- bound: the bound of awa.stored_texts; a probe for each value and each list in use
 CREATE OR REPLACE FUNCTION awa.remains_in_records(p_operation uuid)
 RETURNS TABLE (place text, name text)
-LANGUAGE sql VOLATILE SET enable_seqscan = on SET enable_hashjoin = on SET jit = off AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = on SET enable_hashjoin = on AS $$
     WITH searched AS MATERIALIZED (
         -- Only texts with the last word of a value are compared with it.
         SELECT v AS value, (regexp_match(lower(v), '([[:alnum:]]+)[^[:alnum:]]*$'))[1] AS word
@@ -178,7 +178,7 @@ $$;
 -- bound: the operations; for each rerun, a probe for each of the jobs and their copies
 CREATE OR REPLACE FUNCTION awa.remaining_copies(p_ids bigint[], p_erasure uuid) RETURNS bigint[]
 LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     reruns constant uuid[] := ARRAY(SELECT o.id FROM awa.batch_operations o
                                      WHERE o.op_kind = 'rerun');

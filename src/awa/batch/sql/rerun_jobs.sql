@@ -106,7 +106,7 @@ CREATE OR REPLACE FUNCTION awa.rerun_jobs(
     p_ids bigint[], p_queue text, p_priority int, p_spread_s float8, p_done bigint, p_total bigint,
     p_start timestamptz) RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     now_ constant timestamptz := clock_timestamp();
@@ -173,7 +173,7 @@ CREATE OR REPLACE FUNCTION awa.cancel_copies(
     p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[])
 RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
     outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);

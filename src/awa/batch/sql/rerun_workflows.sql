@@ -24,7 +24,7 @@ END;
 CREATE OR REPLACE FUNCTION awa.rerun_workflows(
     p_ids bigint[], p_step text, p_queue text, p_priority int, p_spread_s float8, p_done bigint,
     p_total bigint, p_start timestamptz) RETURNS SETOF awa.change_result
-LANGUAGE sql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off AS $$
     WITH cuts AS MATERIALIZED (
         SELECT u.id, c.refusal, c.kept, c.last_round, c.last_events, f.state, f.rerun_of
           FROM unnest(p_ids) u(id) CROSS JOIN LATERAL awa.cut_journal(u.id, p_step) c

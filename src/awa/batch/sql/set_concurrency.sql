@@ -8,7 +8,7 @@ CREATE OR REPLACE FUNCTION awa.set_concurrency(
     p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[], p_limit smallint)
 RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);
 BEGIN

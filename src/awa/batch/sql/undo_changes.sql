@@ -18,7 +18,7 @@ CREATE OR REPLACE FUNCTION awa.undo_changes(
     p_also_ran boolean DEFAULT false)
 RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
     also_ran constant boolean := p_also_ran OR EXISTS (

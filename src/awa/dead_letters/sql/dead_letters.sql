@@ -9,7 +9,7 @@ CREATE OR REPLACE FUNCTION awa.retry_dead_letters(
     p_ids bigint[], p_queue text DEFAULT NULL, p_priority int DEFAULT NULL,
     p_run_at timestamptz DEFAULT NULL)
 RETURNS TABLE (job_id bigint, outcome text, holder bigint)
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
     ids bigint[];
@@ -33,7 +33,7 @@ CREATE OR REPLACE FUNCTION awa.retry_letters(
     p_spread_s float8 DEFAULT NULL, p_done bigint DEFAULT 0, p_total bigint DEFAULT 1)
 RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     now_ constant timestamptz := clock_timestamp();
     in_order constant bigint[] := awa.spread_order(p_ids, p_spread_s);
@@ -74,7 +74,7 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.make_letters(p_ids bigint[], p_reason text)
 RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     k record;
 BEGIN

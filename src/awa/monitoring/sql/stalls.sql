@@ -42,7 +42,7 @@ CREATE OR REPLACE TRIGGER note_paces AFTER INSERT ON awa.activity
 -- bound: awa.attempts, and the journals of those in quiet queues
 -- params: at (the end of the interval)
 CREATE OR REPLACE FUNCTION awa.note_busy_kinds(p_at timestamptz) RETURNS void
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
     -- An earlier report may only say "started", which each retry of a hanging call would repeat.
     starting constant interval := '15 seconds';

@@ -3,7 +3,7 @@
 -- index: the indexes of awa.lane_backlog_of; ready_entries (job_id) and (lane_id, txid, lane_seq)
 -- bound: the queue's backlog; under the lock only its deferred jobs and the rows written meanwhile
 CREATE OR REPLACE FUNCTION awa.may_change_shards(p_queue text) RETURNS boolean
-LANGUAGE plpgsql VOLATILE SET lock_timeout = '500ms' SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET lock_timeout = '500ms' AS $$
 DECLARE
     checked constant pg_snapshot := pg_current_snapshot();
 BEGIN

@@ -17,7 +17,7 @@ CREATE OR REPLACE FUNCTION awa.apply_rules(p_lane int, p_seqs int8multirange, p_
                                            p_claim_no bigint) RETURNS int8multirange
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET enable_hashjoin = on SET enable_mergejoin = on SET jit = off AS $$
+SET enable_hashjoin = on SET enable_mergejoin = on AS $$
 DECLARE
     batch record;
     lanes int[];

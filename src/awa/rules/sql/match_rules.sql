@@ -147,7 +147,7 @@ RETURNS TABLE (rule_id uuid, action text, created_at timestamptz, job_id bigint,
                value_key bigint)
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
+SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 #variable_conflict use_column
 DECLARE
     lane constant awa.lanes := (
@@ -297,7 +297,7 @@ RETURNS TABLE (rule_id uuid, action text, job_id bigint, lane_seq bigint, slot s
                value_key bigint, has_turn boolean)
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
+SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 #variable_conflict use_column
 BEGIN
     RETURN QUERY

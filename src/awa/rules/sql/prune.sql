@@ -12,7 +12,7 @@
 CREATE OR REPLACE FUNCTION awa.prune_rule_jobs(p_rule uuid, p_after bigint, p_limit int,
                                                p_keep_s float8, p_keep_jobs int,
                                                OUT deleted int, OUT last_id bigint)
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     ids bigint[];
     shown_above bigint;

@@ -236,7 +236,7 @@ CREATE OR REPLACE TRIGGER note_rule AFTER INSERT OR UPDATE OF spec, expires_at, 
 DROP FUNCTION IF EXISTS awa.attempts_under;
 CREATE OR REPLACE FUNCTION awa.attempts_under(p_rule uuid, p_runtime uuid)
 RETURNS TABLE (runtime_id uuid, lane_id int, claim_no bigint, lane_seq bigint, value_key bigint)
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 #variable_conflict use_column
 BEGIN
     PERFORM awa.begin_ring_read();

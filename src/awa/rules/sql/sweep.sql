@@ -11,8 +11,7 @@ CREATE OR REPLACE FUNCTION awa.sweep_lane(
     p_lane int, p_from bigint, p_limit int, p_ignored uuid[] DEFAULT NULL,
     OUT walked int, OUT next_seq bigint, OUT has_removed boolean)
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     seqs int8multirange;
     to_lock record;
@@ -131,7 +130,7 @@ END $$;
 -- index: the indexes of awa.watch_rules, awa.sweep_lane and awa.sweep_deferred
 -- bound: p_limit rows, and one probe for each used lane with a rule
 CREATE OR REPLACE FUNCTION awa.sweep_rules(p_limit int) RETURNS int
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     now_ constant timestamptz := clock_timestamp();
     -- The hold of an operation needs no sweep: the operation itself goes through the backlog.
@@ -204,7 +203,7 @@ DROP FUNCTION IF EXISTS awa.release_jobs(bigint[]);
 CREATE OR REPLACE FUNCTION awa.release_jobs(p_ids bigint[], p_ahead boolean DEFAULT false)
 RETURNS void
 LANGUAGE plpgsql VOLATILE
-SET enable_seqscan = off SET enable_hashjoin = on SET enable_mergejoin = on SET jit = off AS $$
+SET enable_seqscan = off SET enable_hashjoin = on SET enable_mergejoin = on AS $$
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     jobs record;
@@ -230,7 +229,7 @@ END $$;
 -- It starts from the jobs, so it also finds one that a claim held just after its rule had ended. A
 -- spread that has fallen behind is postponed, because overdue jobs would all start at once.
 CREATE OR REPLACE FUNCTION awa.release_held(p_limit int) RETURNS int
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     now_ constant timestamptz := clock_timestamp();
     holder uuid;

@@ -6,8 +6,7 @@
 -- index: finished_jobs and deferred_jobs primary keys; ready_entries (job_id)
 CREATE OR REPLACE FUNCTION awa.stored_keys(
     p_id bigint, OUT unique_key bytea, OUT concurrency_key text, OUT route_shard smallint)
-LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off
-SET jit = off AS $$
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 BEGIN
     SELECT * INTO unique_key, concurrency_key, route_shard
       FROM (SELECT finished.unique_key, finished.concurrency_key, finished.route_shard
@@ -91,7 +90,7 @@ CREATE OR REPLACE FUNCTION awa.rules_of_job(
         p_errors jsonb, p_args json
     -- end generated
 ) RETURNS TABLE (rule_id uuid, action text, value text, holds boolean)
-LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET jit = off AS $$
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan AS $$
 #variable_conflict use_column
 BEGIN
     RETURN QUERY
@@ -178,7 +177,7 @@ CREATE OR REPLACE FUNCTION awa.exclusions_verdict(p_filter jsonb,
         p_errors jsonb, p_args json
     -- end generated
 ) RETURNS boolean
-LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET jit = off AS $$
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
     options constant jsonb := jsonb_strip_nulls(
         jsonb_build_object('large_args', p_filter -> 'large_args'));
@@ -271,7 +270,7 @@ CREATE OR REPLACE FUNCTION awa.ties_among(p_ties text[],
         p_errors jsonb, p_args json
     -- end generated
 ) RETURNS text[]
-LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET jit = off AS $$
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
     RETURN ARRAY(
         SELECT asked.tie FROM unnest(p_ties) asked(tie), (SELECT

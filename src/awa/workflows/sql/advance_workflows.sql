@@ -18,7 +18,7 @@ CREATE OR REPLACE FUNCTION awa.advance_workflows(
     p_ids bigint[], p_limit int DEFAULT 1000, p_now timestamptz DEFAULT NULL) RETURNS int
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
+SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
     now_ constant timestamptz := coalesce(p_now, clock_timestamp());
     -- A check counts the failures of a step. Workers leave the check to the leader if the step has

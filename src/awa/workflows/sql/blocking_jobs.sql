@@ -15,7 +15,7 @@
 CREATE OR REPLACE FUNCTION awa.blocking_jobs(p_workflow bigint, p_max_steps int)
 RETURNS TABLE (job_id bigint, kind text, queue text, reason text)
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
     max_children constant int := 1000;

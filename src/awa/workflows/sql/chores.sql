@@ -23,8 +23,7 @@
 CREATE OR REPLACE FUNCTION awa.do_workflow_chores(p_limit int, p_undo_s float8, p_now timestamptz)
 RETURNS int
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     now_ constant timestamptz := greatest(p_now, clock_timestamp());
     undo constant interval := make_interval(secs => p_undo_s);

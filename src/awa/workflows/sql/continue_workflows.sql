@@ -9,7 +9,7 @@
 CREATE OR REPLACE FUNCTION awa.continue_workflows(p_ids bigint[], p_args json[], p_shapes jsonb)
 RETURNS void
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     keep_keys constant interval := '30 days';
     queues text[];

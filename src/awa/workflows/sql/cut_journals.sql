@@ -101,7 +101,7 @@ CREATE OR REPLACE FUNCTION awa.cut_branches(
     p_cut awa.workflow_steps, OUT is_unclear boolean, OUT kept bigint[], OUT last_round bigint,
     OUT last_events json)
 LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 BEGIN
     WITH events AS MATERIALIZED (
         SELECT * FROM awa.events_at_cut(p_cut)
@@ -158,7 +158,7 @@ END $$;
 -- bound: the entries and events of the workflow
 CREATE OR REPLACE FUNCTION awa.has_caught_failure(p_workflow bigint) RETURNS boolean
 LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 BEGIN
     RETURN (
         SELECT bool_or(step.compensates
@@ -186,7 +186,7 @@ END $$;
 -- bound: the journals and failed children of the workflow and its descendants
 CREATE OR REPLACE FUNCTION awa.refusal_of_failed(p_workflow bigint) RETURNS text
 LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     family constant int8multirange
         := awa.descendants(p_workflow) + int8multirange(int8range(p_workflow, p_workflow + 1));
@@ -208,7 +208,7 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.without_failed_calls(p_workflow bigint, p_entries bigint[])
 RETURNS bigint[]
 LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 BEGIN
     RETURN ARRAY(
         SELECT unnest(p_entries)

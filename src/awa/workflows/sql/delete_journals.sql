@@ -9,7 +9,7 @@
 CREATE OR REPLACE FUNCTION awa.forget_children(
     p_ids bigint[], p_steps bigint[], p_states text[], p_errors jsonb[]) RETURNS void
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 BEGIN
     WITH kept AS (
         INSERT INTO awa.workflow_values AS stored (workflow_id, step_id, job_id, error)
@@ -56,7 +56,7 @@ END $$;
 -- index: each table's index on workflow_id
 -- bound: p_limit rows of each table (null: all)
 CREATE OR REPLACE FUNCTION awa.delete_journals(p_workflows bigint[], p_limit int) RETURNS int
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     name text;
     deleted int;
@@ -110,7 +110,7 @@ END $$;
 -- bound: p_limit ids after p_after
 CREATE OR REPLACE FUNCTION awa.find_orphans(p_after bigint, p_limit int) RETURNS bigint
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     ids constant bigint[] := ARRAY(
         -- Jump from one workflow to the next, with one probe of each index.
@@ -145,7 +145,7 @@ END $$;
 -- A result without a value stops the replay that needs it.
 CREATE OR REPLACE FUNCTION awa.erase_journals(p_ids bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     no_error constant jsonb := '{"kind": "Erased", "error": "(erased)"}';
     workflows constant bigint[] := awa.with_journal(p_ids) || ARRAY(

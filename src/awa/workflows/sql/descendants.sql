@@ -6,7 +6,7 @@
 -- bound: the entries of these workflows; one probe for each run of consecutive ids
 CREATE OR REPLACE FUNCTION awa.descendants(p_workflow bigint) RETURNS int8multirange
 LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 BEGIN
     RETURN (
         WITH RECURSIVE runs(ids) AS (
@@ -27,8 +27,7 @@ END $$;
 -- bound: one probe, and one for each job if a workflow lies between their ids
 CREATE OR REPLACE FUNCTION awa.with_journal(p_ids bigint[]) RETURNS bigint[]
 LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     first_id constant bigint := (SELECT min(step.workflow_id) FROM awa.workflow_steps step);
 BEGIN

@@ -97,7 +97,7 @@ END;
 -- index: the indexes of awa.with_journal, awa.open_steps and awa.cancel_jobs_of
 CREATE OR REPLACE FUNCTION awa.abandon_children(p_ids bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     workflows constant bigint[] := awa.with_journal(p_ids);
 BEGIN

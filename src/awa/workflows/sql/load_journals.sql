@@ -21,8 +21,7 @@ RETURNS TABLE (workflow_id bigint, type text, id bigint, key text, number bigint
                value text, child_count int, children text, function text, classes text,
                compensates boolean, notes text)
 LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 #variable_conflict use_column
 DECLARE
     now_ constant timestamptz := coalesce(p_now, clock_timestamp());

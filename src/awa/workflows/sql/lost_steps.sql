@@ -11,8 +11,7 @@
 CREATE OR REPLACE FUNCTION awa.void_if_steps_lost(p_claim_nos bigint[], p_relies_on jsonb)
 RETURNS bigint[]
 LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 BEGIN
     -- Scalar subqueries instead of NOT EXISTS, because a join could read the whole journal.
     RETURN ARRAY(

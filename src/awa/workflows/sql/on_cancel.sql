@@ -93,7 +93,7 @@ END $$;
 -- index: workflow_steps (workflow_id, key); the indexes of awa.descendants and awa.cancel_jobs_of
 -- bound: the entries of these workflows and their descendants
 CREATE OR REPLACE FUNCTION awa.count_cancel_jobs(p_workflows bigint[]) RETURNS bigint
-LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE sql STABLE SET enable_seqscan = off AS $$
     SELECT count(*) FROM awa.cancel_jobs_of(ARRAY(
         SELECT unnest(p_workflows)
         UNION

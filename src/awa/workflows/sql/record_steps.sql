@@ -19,7 +19,7 @@ CREATE OR REPLACE FUNCTION awa.record_steps(
     p_entry_nos int[], p_args json[], p_options jsonb, p_option_nos int[]) RETURNS int[]
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off SET lock_timeout = 0 AS $$
+SET lock_timeout = 0 AS $$
 DECLARE
     is_marked constant boolean := awa.mark_transaction(p_runtime);
     now_ constant timestamptz := clock_timestamp();  -- the same for all: see awa.cut_journal
@@ -124,7 +124,7 @@ END $$;
 -- The ids ascend in the given order, which lets a replay match each result to its call.
 CREATE OR REPLACE FUNCTION awa.add_children(
     p_steps bigint[], p_args json[], p_options jsonb, p_option_nos int[]) RETURNS jsonb
-LANGUAGE plpgsql VOLATILE SET default_toast_compression = pglz SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET default_toast_compression = pglz AS $$
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     options constant awa.job_options[]

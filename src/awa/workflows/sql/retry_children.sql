@@ -10,8 +10,7 @@
 CREATE OR REPLACE FUNCTION awa.pending_in_operations(p_ids bigint[], p_kinds text[])
 RETURNS bigint[]
 LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 BEGIN
     RETURN ARRAY(
         SELECT item.job_id FROM awa.batch_operations operation
@@ -33,7 +32,7 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.closed_steps(p_steps bigint[])
 RETURNS TABLE (step_id bigint, workflow_id bigint, why text)
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
     workflows constant bigint[] := ARRAY(

@@ -64,7 +64,7 @@ CREATE OR REPLACE FUNCTION awa.look_for_signals(
     p_job_id bigint, p_lane_seq bigint, p_names text[], p_known bigint[], p_ends_after_s float8)
 RETURNS TABLE (id bigint, name text, payload text, sent_at_s float8, classes text,
                was_skipped boolean)
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off SET lock_timeout = '200ms' AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET lock_timeout = '200ms' AS $$
 #variable_conflict use_column
 DECLARE
     stays_closed boolean := p_ends_after_s IS NOT NULL;

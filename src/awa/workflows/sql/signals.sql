@@ -95,7 +95,7 @@ END $$;
 -- bound: 10,000 signals of each job
 CREATE OR REPLACE FUNCTION awa.signal_waiting(
     p_ids bigint[], p_name text, p_payload json, p_by text) RETURNS TABLE (id bigint, refused text)
-LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off AS $$
     WITH jobs AS MATERIALIZED (
         SELECT given.id, (SELECT count(*) >= 10000 FROM awa.workflow_signals signal
                            WHERE signal.workflow_id = given.id) AS is_full

@@ -14,8 +14,7 @@ RETURNS TABLE (promotion float8, admission float8, workflows float8, "workflow-c
                rules float8, "rule-retention" float8, cron float8, "callback-time-outs" float8,
                rescue float8, "batch-operations" float8, needless text[])
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 BEGIN RETURN QUERY
 SELECT extract(epoch FROM (
            SELECT d.run_at FROM awa.deferred_jobs d WHERE d.state IN ('scheduled', 'retryable')

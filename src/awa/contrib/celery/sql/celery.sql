@@ -66,8 +66,7 @@ CREATE OR REPLACE FUNCTION awa.celery_start_owned(
     p_runtime uuid, p_starts jsonb, p_lanes int[], p_claim_nos bigint[], p_seqs bigint[])
 RETURNS int[]
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     owned_numbers int[];
     owned_starts jsonb;
@@ -115,7 +114,7 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.celery_read(p_task_ids text[])
 RETURNS TABLE (task_id text, state text, value bytea, error text)
 LANGUAGE plpgsql VOLATILE SECURITY DEFINER
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
     -- Jobs are read first, because a retry ends its job and replaces the failure in one commit.
@@ -167,7 +166,7 @@ $$;
 CREATE OR REPLACE FUNCTION awa.celery_size_chords(p_group_ids text[], p_sizes int[], p_added int[])
 RETURNS void
 LANGUAGE plpgsql VOLATILE SECURITY DEFINER
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 BEGIN
     WITH ended AS (
         DELETE FROM awa.celery_chords c
@@ -193,7 +192,7 @@ CREATE OR REPLACE FUNCTION awa.celery_end_parts(
     p_group_ids text[], p_task_ids text[], p_job_ids bigint[], p_places int[], p_states text[],
     p_values bytea[]) RETURNS TABLE (group_id text, failed_id text)
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 #variable_conflict use_column
 BEGIN
     -- Locks the chords, so that the next statements see the parts of all earlier transactions.

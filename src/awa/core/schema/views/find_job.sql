@@ -5,8 +5,7 @@
 CREATE OR REPLACE FUNCTION awa.find_job(p_id bigint) RETURNS SETOF awa.jobs
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_hashjoin = off
-SET enable_mergejoin = off
-SET jit = off AS $$
+SET enable_mergejoin = off AS $$
 BEGIN
     PERFORM awa.begin_ring_read();
     -- A row only points to its large values, which the caller reads after the locks are gone. The

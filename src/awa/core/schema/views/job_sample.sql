@@ -11,8 +11,7 @@
 CREATE OR REPLACE FUNCTION awa.lane_windows(p_lanes int[], p_rows int)
 RETURNS TABLE (lane int, dead int8multirange, windows int8range[], weights float8[])
 LANGUAGE plpgsql STABLE ROWS 10
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     window_rows constant int := 16;
     pieces_max constant int := 128;

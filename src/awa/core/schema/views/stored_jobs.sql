@@ -46,7 +46,7 @@ SELECT 'finished', f.job_id, f.kind, f.queue, f.priority, f.state, f.attempt, f.
 -- is much faster than a look-up for each.
 -- bound: the bound of awa.lane_jobs_completed_in, and the completed jobs in finished_jobs
 CREATE OR REPLACE FUNCTION awa.completed_in_period(p_period tstzrange) RETURNS int8multirange
-LANGUAGE sql STABLE SET jit = off AS $$
+LANGUAGE sql STABLE AS $$
     SELECT awa.lane_jobs_completed_in(p_period)
            + coalesce(range_agg(int8range(f.job_id, f.job_id + 1)), '{}')
       FROM awa.finished_jobs f WHERE f.state = 'completed' AND f.finalized_at <@ p_period;

@@ -150,7 +150,7 @@ CREATE OR REPLACE FUNCTION awa.relay_new_work(
     p_seen text, p_own_queues text[], OUT seen text, OUT oldest_txid bigint)
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET enable_sort = off SET jit = off SET lock_timeout = '1s' AS $$
+SET enable_sort = off SET lock_timeout = '1s' AS $$
 DECLARE
     old_snapshot constant pg_snapshot := p_seen::pg_snapshot;
     -- Taken before the locks are probed. A worker that becomes idle later claims once more.

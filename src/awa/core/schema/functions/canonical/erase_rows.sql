@@ -6,7 +6,7 @@
 CREATE OR REPLACE FUNCTION awa.drop_completed(p_ids bigint[])
 RETURNS TABLE (job_id bigint, slot smallint, queue text, kind text)
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
     counted_until constant timestamptz := (SELECT s.until FROM awa.activity_state s FOR UPDATE);
@@ -32,6 +32,6 @@ END $$;
 -- bound: the rows of the given jobs
 -- params: job ids; null, or else the jobs still exist
 CREATE OR REPLACE FUNCTION awa.erase_copies(p_ids bigint[], p_seqs bigint[]) RETURNS void
-LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off AS $$
     DELETE FROM awa.past_places p WHERE p.job_id = ANY (p_ids) AND p_seqs IS NULL;
 $$;

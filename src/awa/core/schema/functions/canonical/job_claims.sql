@@ -11,7 +11,7 @@ SELECT p.job_id, p.lane_seq, p.attempt + 1, p.runtime_id
 -- Returns the ids of the jobs in lanes that these runtimes have completed.
 -- bound: the completed jobs
 CREATE OR REPLACE FUNCTION awa.lane_jobs_completed_by(p_runtimes uuid[]) RETURNS int8multirange
-LANGUAGE sql STABLE SET enable_seqscan = on SET jit = off AS $$
+LANGUAGE sql STABLE SET enable_seqscan = on AS $$
     SELECT coalesce(range_agg(int8range(r.job_id, r.job_id + 1)), '{}') FROM awa.ready_entries r
      WHERE r.closed_at IS NOT NULL AND r.runtime_id IN (SELECT unnest(p_runtimes));
 $$;
@@ -19,7 +19,7 @@ $$;
 -- Returns the ids of the jobs in lanes that completed in a period.
 -- bound: the completed jobs
 CREATE OR REPLACE FUNCTION awa.lane_jobs_completed_in(p_period tstzrange) RETURNS int8multirange
-LANGUAGE sql STABLE SET enable_seqscan = on SET jit = off AS $$
+LANGUAGE sql STABLE SET enable_seqscan = on AS $$
     SELECT coalesce(range_agg(int8range(r.job_id, r.job_id + 1)), '{}') FROM awa.ready_entries r
      WHERE r.closed_at <@ p_period;
 $$;

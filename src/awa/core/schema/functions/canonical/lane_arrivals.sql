@@ -4,8 +4,7 @@
 CREATE OR REPLACE FUNCTION awa.lanes_with_arrivals(p_lanes int[], p_after bigint, p_seen pg_snapshot)
 RETURNS SETOF int
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 BEGIN
     RETURN QUERY
     SELECT lane.id FROM unnest(p_lanes) lane(id)
@@ -22,8 +21,7 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.front_kinds(p_lanes int[], p_limit int)
 RETURNS TABLE (lane_id int, walked int, next_seq bigint, kinds text[])
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 BEGIN
     RETURN QUERY
     SELECT lane.id, page.*

@@ -5,7 +5,7 @@
 CREATE OR REPLACE FUNCTION awa.all_open_attempts(p_unchecked_max int)
 RETURNS TABLE (runtime_id uuid, lane_id int, claim_no bigint, lane_seq bigint,
                claimed_at timestamptz)
-LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off AS $$
     SELECT r.runtime_id, r.lane_id, r.claim_id, r.lane_seq, r.attempted_at
       FROM awa.ready_entries r WHERE r.claim_id IS NOT NULL AND r.closed_at IS NULL;
 $$;

@@ -4,7 +4,7 @@
 CREATE OR REPLACE FUNCTION awa.overdue_slots(p_due_before timestamptz, p_keep_from timestamptz)
 RETURNS TABLE (oldest_at timestamptz, cause text, queue text, jobs bigint, newest_at timestamptz,
                pid int)
-LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off AS $$
     SELECT r.closed_at, CASE WHEN a.pid IS NULL THEN 'unknown' ELSE 'lock' END, NULL, NULL::bigint,
            NULL::timestamptz, a.pid
       FROM (SELECT e.closed_at, e.xmax AS locked_by FROM awa.ready_entries e

@@ -53,7 +53,7 @@ CREATE OR REPLACE FUNCTION awa.amend_jobs(
 RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_hashjoin = off
-SET enable_mergejoin = off SET jit = off AS $$
+SET enable_mergejoin = off AS $$
 #variable_conflict use_column
 DECLARE
     outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);

@@ -23,7 +23,7 @@ LANGUAGE sql IMMUTABLE
 CREATE OR REPLACE FUNCTION awa.apply_changes(p_changes awa.job_change[])
 RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     k record;

@@ -32,7 +32,7 @@ LANGUAGE sql STABLE
 -- params: job ids, and a reason or null. Returns the jobs that were running.
 CREATE OR REPLACE FUNCTION awa.cancel_running(p_ids bigint[], p_reason text DEFAULT NULL)
 RETURNS TABLE (job_id bigint, lane_seq bigint, runtime_id uuid)
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
     active record;

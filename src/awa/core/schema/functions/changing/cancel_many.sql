@@ -8,7 +8,7 @@ CREATE OR REPLACE FUNCTION awa.cancel_many(
     p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[], p_reason text)
 RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
     now_ constant timestamptz := clock_timestamp();

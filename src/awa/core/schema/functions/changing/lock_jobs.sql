@@ -7,7 +7,7 @@ CREATE OR REPLACE FUNCTION awa.lock_jobs_set(
     p_slots smallint[] DEFAULT NULL, p_ended boolean DEFAULT false,
     OUT ids bigint[], OUT lanes int[], OUT seqs bigint[], OUT slots smallint[], OUT rest bigint[])
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
     ended bigint[];

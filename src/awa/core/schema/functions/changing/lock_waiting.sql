@@ -9,7 +9,7 @@ CREATE OR REPLACE FUNCTION awa.lock_waiting(
 RETURNS TABLE (job_id bigint, place text, lane_id int, lane_seq bigint, slot smallint, queue text,
                priority smallint)
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
     k record;
@@ -38,7 +38,7 @@ CREATE OR REPLACE FUNCTION awa.lock_waiting_set(
     OUT ids bigint[], OUT lanes int[], OUT seqs bigint[], OUT slots smallint[], OUT rest bigint[])
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
+SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 #variable_conflict use_column
 DECLARE
     never_moved constant boolean := p_seqs = p_ids;

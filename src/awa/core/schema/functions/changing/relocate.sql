@@ -17,7 +17,7 @@ CREATE OR REPLACE FUNCTION awa.relocate(
 RETURNS TABLE (job_id bigint, outcome text, detail text, before jsonb, holder bigint,
                lane_id int, lane_seq bigint, slot smallint, attempt smallint)
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
@@ -191,7 +191,7 @@ $$;
 CREATE OR REPLACE FUNCTION awa.relocate_deferred(p_ids bigint[], p_queue text, p_priority int,
                                                  p_before jsonb)
 RETURNS SETOF awa.change_result
-LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off AS $$
     WITH locked_jobs AS MATERIALIZED (
         SELECT d.ctid AS address, d.job_id, d.queue, d.priority, d.attempt,
                d.state = 'waiting_external' AS waits, d.route_shard,

@@ -11,7 +11,7 @@ CREATE OR REPLACE FUNCTION awa.relocate_alike(
     p_priority int)
 RETURNS TABLE (seqs bigint[], lane_id int, slot smallint, before jsonb)
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();

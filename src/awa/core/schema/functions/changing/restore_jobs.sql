@@ -10,7 +10,7 @@ CREATE OR REPLACE FUNCTION awa.restore_jobs(
     p_children_at timestamptz[] DEFAULT NULL)
 RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     now_ constant timestamptz := clock_timestamp();
     started constant bigint[] := awa.take_back_retries(p_ids, p_befores);

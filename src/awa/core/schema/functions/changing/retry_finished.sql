@@ -36,7 +36,7 @@ END;
 --         a callback don't change.
 CREATE OR REPLACE FUNCTION awa.retry_jobs(p_ids bigint[])
     RETURNS TABLE (job_id bigint, outcome text, holder bigint)
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
     deferred bigint[];
@@ -78,7 +78,7 @@ CREATE OR REPLACE FUNCTION awa.retry_locked(
     p_available boolean DEFAULT false, p_queue text DEFAULT NULL, p_priority int DEFAULT NULL)
 RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     now_ constant timestamptz := clock_timestamp();
     outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);
@@ -119,7 +119,7 @@ DROP FUNCTION IF EXISTS awa.take_ended_keys, awa.drop_ended_keys;
 -- bound: the given rows
 CREATE OR REPLACE FUNCTION awa.delete_ended(p_ids bigint[])
 RETURNS TABLE (job_id bigint, kind text, queue text, state text)
-LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off AS $$
     WITH deleted AS MATERIALIZED (
         DELETE FROM awa.finished_jobs f WHERE f.job_id = ANY (p_ids)
         RETURNING f.job_id, f.unique_key, f.kind, f.queue, f.state, f.parent_step,

@@ -9,7 +9,7 @@
 CREATE OR REPLACE FUNCTION awa.revive_jobs(p_changes awa.job_change[])
 RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     revived record;
     workflows bigint[];

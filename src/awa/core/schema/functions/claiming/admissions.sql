@@ -35,8 +35,7 @@ END;
 -- Permits that are locked are skipped. Their owner passes them on, or awa.admit_waiting finds them.
 CREATE OR REPLACE FUNCTION awa.admit(p_txid xid8, p_keys text[]) RETURNS int
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     admissions_max constant int := awa.admissions_max();
     before constant int := awa.admissions_so_far();
@@ -63,8 +62,7 @@ END $$;
 -- see that parked row, so it makes no difference to them that it is never written.
 CREATE OR REPLACE FUNCTION awa.admit_new(p_job bigint, o awa.job_options) RETURNS boolean
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     before constant int := awa.admissions_so_far();
 BEGIN
@@ -172,7 +170,7 @@ CREATE OR REPLACE FUNCTION awa.release_places(p_txid xid8, p_ids bigint[], p_key
     RETURNS void
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
+SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
     leaving record;
     next_ids bigint[];
@@ -263,7 +261,7 @@ END $$;
 --         were admitted, the last key, and whether there are more.
 CREATE OR REPLACE FUNCTION awa.admit_waiting(p_after text, p_keys_max int, OUT admitted int,
                                              OUT last_key text, OUT more boolean)
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     keys text[];

@@ -23,7 +23,7 @@ CREATE OR REPLACE FUNCTION awa.claim_jobs(
 RETURNS SETOF awa.claimed_job
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
+SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
     is_marked constant boolean := awa.mark_transaction(p_runtime);
     claim_time timestamptz := clock_timestamp();

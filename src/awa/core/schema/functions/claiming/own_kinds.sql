@@ -15,8 +15,7 @@ CREATE OR REPLACE FUNCTION awa.read_kinds(
     p_lane int, p_kinds text[], p_from bigint, p_limit int,
     OUT walked int, OUT next_seq bigint, OUT own int8multirange, OUT other_kinds text[])
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     spans constant int8multirange :=
         awa.unclaimed_among(p_lane, int8multirange(int8range(p_from, NULL)));
@@ -145,8 +144,7 @@ CREATE OR REPLACE FUNCTION awa.search_lanes(
 RETURNS TABLE (lane_id int, queue text, is_paused boolean, has_own boolean, other_kinds text[],
                read_to bigint, seen pg_snapshot, is_unfinished boolean)
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     is_release_paused constant boolean := awa.is_paused_runtime(p_runtime);
     rows_left int := p_max_rows;
@@ -198,8 +196,7 @@ END $$;
 -- bound: awa.front_jobs() jobs for each such rule and queue
 CREATE OR REPLACE FUNCTION awa.queues_holding_kinds(p_kinds text[]) RETURNS SETOF text
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 BEGIN
     RETURN QUERY
     WITH RECURSIVE holding(rule_id, queue) AS (

@@ -38,8 +38,7 @@ END $$;
 -- With `=` instead of BETWEEN, the primary keys would have the right order too.
 CREATE OR REPLACE FUNCTION awa.first_in_line(p_key text) RETURNS bigint
 LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_sort = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_sort = off AS $$
 BEGIN
     RETURN (
         SELECT CASE WHEN w.has_turn THEN w.job_id
@@ -109,7 +108,7 @@ END $$;
 -- Returns the jobs that must not become available, because their last handler still runs.
 -- bound: the handlers that are stopping
 CREATE OR REPLACE FUNCTION awa.delayed_jobs() RETURNS bigint[]
-LANGUAGE plpgsql STABLE SET jit = off AS $$
+LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN ARRAY(SELECT h.job_id FROM awa.awaited_handlers h WHERE h.delays_job);
 END $$;
@@ -214,7 +213,7 @@ END $$;
 -- index: deferred_jobs_sequential, finished_jobs_halting
 -- bound: the line
 CREATE OR REPLACE FUNCTION awa.released_by(p_key text, p_ids bigint[]) RETURNS bigint
-LANGUAGE plpgsql STABLE SET jit = off AS $$
+LANGUAGE plpgsql STABLE AS $$
 DECLARE
     leaving constant int8multirange := (SELECT range_agg(int8range(i, i + 1)) FROM unnest(p_ids) i);
     first_gap bigint := 0;

@@ -15,7 +15,7 @@ LANGUAGE sql IMMUTABLE
 -- params: queues (null: all that have lanes or parked jobs)
 CREATE OR REPLACE FUNCTION awa.all_queues_workers(p_queues text[])
 RETURNS TABLE (queue text, runtime_id uuid, is_empty boolean)
-LANGUAGE plpgsql VOLATILE ROWS 10 SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE ROWS 10 AS $$
 #variable_conflict use_column
 DECLARE
     sample_jobs constant int := 20;

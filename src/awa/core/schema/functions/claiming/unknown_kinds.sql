@@ -5,7 +5,7 @@
 -- bound: p_limit kinds, and a few jobs of each
 CREATE OR REPLACE FUNCTION awa.unknown_kinds(p_limit int)
 RETURNS TABLE (queue text, kind text, workers int, knowing int)
-LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off AS $$
     WITH RECURSIVE queue_kinds AS (
         (SELECT d.queue, d.kind FROM awa.deferred_jobs d WHERE d.unknown_until = d.run_at
           ORDER BY d.queue, d.kind LIMIT 1)
@@ -33,7 +33,7 @@ $$;
 -- index: deferred_jobs (queue, kind, job_id) of these jobs
 -- bound: p_limit jobs, and as many kinds; locked rows are left for the next call
 CREATE OR REPLACE FUNCTION awa.promote_known(p_limit int) RETURNS int
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
     own_txid xid8;
     ids bigint[];

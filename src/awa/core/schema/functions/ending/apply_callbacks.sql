@@ -10,7 +10,7 @@
 -- Inserts the follow-ups of jobs that end.
 CREATE OR REPLACE FUNCTION awa.apply_callbacks(p_txid xid8, p_ids uuid[])
 RETURNS TABLE (callback_id uuid, lane_seq bigint, state text)
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
     now_ constant timestamptz := clock_timestamp();

@@ -8,7 +8,7 @@
 CREATE OR REPLACE FUNCTION awa.register_callback(
     p_runtime uuid, p_lane int, p_claim_no bigint, p_seq bigint, p_timeout_s float8)
 RETURNS TABLE (callback_id uuid, registered_at timestamptz, expires_at timestamptz)
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
     chosen_id constant uuid := nullif(current_setting('awa.callback_id', true), '')::uuid;
@@ -75,7 +75,7 @@ CREATE OR REPLACE FUNCTION awa.resolve_callback(
 RETURNS TABLE (outcome text, job_id bigint, job_state text, resolution text,
                resolved_at timestamptz, resolved_by text,
                expires_at timestamptz)
-LANGUAGE plpgsql VOLATILE SET lock_timeout = '5s' SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET lock_timeout = '5s' SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();

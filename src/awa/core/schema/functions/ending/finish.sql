@@ -22,7 +22,7 @@ CREATE OR REPLACE FUNCTION awa.finish(
 RETURNS TABLE (lane_seq bigint, state text)
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
+SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 #variable_conflict use_column
 DECLARE
     is_marked constant boolean := awa.mark_transaction(p_runtime);

@@ -8,7 +8,7 @@
 -- the attempt ended differently or the job was cancelled, the callback is abandoned.
 CREATE OR REPLACE FUNCTION awa.time_out_callbacks(p_limit int, p_now timestamptz DEFAULT NULL)
     RETURNS int
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     now_ constant timestamptz := coalesce(p_now, clock_timestamp());

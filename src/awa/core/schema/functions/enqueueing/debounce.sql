@@ -57,7 +57,7 @@ LANGUAGE sql IMMUTABLE
 -- params: as awa.replace_holder
 CREATE OR REPLACE FUNCTION awa.replace_debounced(
     p_txid xid8, p_holder bigint, p_key bytea, p_args json, o awa.job_options) RETURNS boolean
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
     holder record;
     job record;
@@ -164,7 +164,7 @@ END $$;
 -- A job in a lane runs before the newer one anyway. One that continues after a callback stays too.
 CREATE OR REPLACE FUNCTION awa.cancel_superseded(p_keys bytea[]) RETURNS void
 LANGUAGE plpgsql VOLATILE
-SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
+SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
     older record;
 BEGIN

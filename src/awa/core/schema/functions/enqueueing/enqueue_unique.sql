@@ -88,7 +88,7 @@ END $$;
 -- params: distinct keys in ascending order, and the jobs that want them
 CREATE OR REPLACE FUNCTION awa.settle_keys(p_keys bytea[], p_ids bigint[]) RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE
-SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
+SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
     holders bigint[] := array_fill(NULL::bigint, ARRAY[coalesce(cardinality(p_keys), 0)]);
 BEGIN

@@ -7,7 +7,7 @@
 -- bound: one job
 CREATE OR REPLACE FUNCTION awa.lock_holder(p_job bigint)
 RETURNS TABLE (lane_id int, lane_seq bigint, slot smallint)
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 BEGIN
     PERFORM awa.require_read_committed();
     PERFORM FROM awa.deferred_jobs d WHERE d.job_id = p_job FOR UPDATE SKIP LOCKED;
@@ -61,7 +61,7 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.job_at(p_lane int, p_seq bigint, p_slot smallint)
     RETURNS awa.deferred_jobs
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_custom_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_custom_plan SET enable_seqscan = off AS $$
 DECLARE
     job awa.deferred_jobs;
 BEGIN

@@ -11,7 +11,7 @@
 CREATE OR REPLACE FUNCTION awa.follow_keys(
     p_ids bigint[], p_recipes bytea[], p_queues text[], p_from text[], p_to text[]) RETURNS void
 LANGUAGE plpgsql VOLATILE
-SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
+SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
     wanted record;
 BEGIN
@@ -104,7 +104,7 @@ CREATE OR REPLACE FUNCTION awa.take_keys(p_ids bigint[], p_recipes bytea[], p_qu
                                          p_states text[])
 RETURNS TABLE (job_id bigint, holder bigint)
 LANGUAGE plpgsql VOLATILE
-SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
+SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 #variable_conflict use_column
 DECLARE
     wanted record;
@@ -133,7 +133,7 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.release_keys(p_ids bigint[], p_recipes bytea[], p_queues text[])
     RETURNS void
 LANGUAGE sql VOLATILE
-SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
+SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off AS $$
     DELETE FROM awa.unique_keys k USING unnest(p_ids, p_recipes, p_queues) u(id, uniqueness, queue)
      WHERE k.key = awa.held_key(u.uniqueness, u.queue) AND k.job_id = u.id;
     DELETE FROM awa.older_debounced_jobs x USING unnest(p_ids, p_recipes) u(id, uniqueness)

@@ -19,7 +19,7 @@ CREATE OR REPLACE FUNCTION awa.unique_of(p_id bigint, p_queue text, p_state text
 RETURNS TABLE (states text[], by_queue boolean, by_args boolean, by_some_args boolean,
                by_period boolean, by_key boolean,
                wanted boolean, holder bigint, is_debounced boolean)
-LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off AS $$
     SELECT ARRAY(SELECT s
                    FROM unnest('{scheduled,available,running,completed,retryable,failed,'
                                'cancelled,waiting_external}'::text[]) s

@@ -6,7 +6,7 @@
 CREATE OR REPLACE FUNCTION awa.activity_started(p_since timestamptz, p_until timestamptz,
                                                 p_claims_max int, p_jobs_max int)
 RETURNS TABLE (queue text, jobs bigint, kind text, weight float8, ms float8)
-LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off AS $$
     WITH claims AS MATERIALIZED (
         SELECT c.lane_id, c.claim_no, c.slot, c.claimed_at, c.jobs, c.seqs
           FROM (SELECT r.id FROM awa.runtimes r WHERE NOT r.settled
@@ -53,7 +53,7 @@ CREATE OR REPLACE FUNCTION awa.activity_ended(
     p_jobs_max int)
 RETURNS TABLE (queue text, outcome text, jobs bigint, kind text, weight float8, ms float8)
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off
 SET max_parallel_workers_per_gather = 0 AS $$
 #variable_conflict use_column
 BEGIN

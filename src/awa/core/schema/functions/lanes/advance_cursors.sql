@@ -7,7 +7,7 @@
 CREATE OR REPLACE FUNCTION awa.advance_cursors(p_lanes_max int) RETURNS int
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
+SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
     lanes int[];
     lane int;

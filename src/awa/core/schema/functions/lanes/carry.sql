@@ -8,7 +8,7 @@
 CREATE OR REPLACE FUNCTION awa.carry_live(p_slot int, p_lanes int[], p_live bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE
 SET enable_seqscan = off SET enable_bitmapscan = off SET enable_hashjoin = off
-SET enable_mergejoin = off SET jit = off AS $$
+SET enable_mergejoin = off AS $$
 DECLARE
     open_slot smallint;
     -- Rows are addressed directly. With outdated statistics, a join could read the whole slot.

@@ -59,8 +59,7 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.unfinished_in(p_slot int, p_limit int)
 RETURNS TABLE (lane_id int, lane_seq bigint, bytes int)
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 BEGIN
     RETURN QUERY
     SELECT s.lane_id, r.lane_seq, r.bytes

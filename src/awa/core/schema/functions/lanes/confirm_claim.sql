@@ -7,8 +7,7 @@
 CREATE OR REPLACE FUNCTION awa.confirm_claim(
     p_runtime uuid, p_lane int, p_claim_no bigint, p_seq bigint) RETURNS boolean
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     owner uuid;
 BEGIN

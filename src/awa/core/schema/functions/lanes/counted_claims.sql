@@ -79,7 +79,7 @@ END;
 -- index: lane_claims (lane_id, claim_no)
 -- bound: the slot's claims in queues with a rate limit, and the records of one day
 CREATE OR REPLACE FUNCTION awa.keep_counted_claims(p_slot int) RETURNS void
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
     now_ constant timestamptz := clock_timestamp();
     longest_period constant interval := '24 hours';

@@ -8,7 +8,7 @@
 CREATE OR REPLACE FUNCTION awa.drop_completed(p_ids bigint[])
 RETURNS TABLE (job_id bigint, slot smallint, queue text, kind text)
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 #variable_conflict use_column
 BEGIN
     -- Nothing else changes closures, so one lock for all of them costs the workers nothing. The
@@ -48,7 +48,7 @@ END $$;
 --         jobs are gone)
 CREATE OR REPLACE FUNCTION awa.erase_copies(p_ids bigint[], p_seqs bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 BEGIN
     UPDATE awa.ready_entries r
        SET args = '{}', tags = NULL, metadata = NULL, errors = NULL, unique_key = NULL,

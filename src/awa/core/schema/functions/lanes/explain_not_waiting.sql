@@ -5,7 +5,7 @@
 --         transaction: try again) or not_found.
 CREATE OR REPLACE FUNCTION awa.explain_not_waiting(p_ids bigint[])
     RETURNS TABLE (job_id bigint, reason text)
-LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off AS $$
     SELECT u.id,
            CASE WHEN d.job_id IS NOT NULL THEN 'locked'
                 WHEN f.state = 'cancelled' THEN 'cancelled'

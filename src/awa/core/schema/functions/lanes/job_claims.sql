@@ -16,7 +16,7 @@ SELECT r.job_id, r.lane_seq, r.attempt + 1 AS attempt, c.runtime_id
 -- A position is claimed once and closed once, so sets of positions need no join.
 CREATE OR REPLACE FUNCTION awa.lane_jobs_completed_by(p_runtimes uuid[]) RETURNS int8multirange
 LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = on SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = on AS $$
 DECLARE
     claimed int8multirange;
     completed int8multirange;
@@ -33,7 +33,7 @@ END $$;
 -- Returns the ids of the jobs in lanes that completed in a period.
 -- bound: the closures and rows of the ring
 CREATE OR REPLACE FUNCTION awa.lane_jobs_completed_in(p_period tstzrange) RETURNS int8multirange
-LANGUAGE sql STABLE SET enable_seqscan = on SET jit = off AS $$
+LANGUAGE sql STABLE SET enable_seqscan = on AS $$
     SELECT coalesce(range_agg(int8range(r.job_id, r.job_id + 1)), '{}') FROM awa.ready_entries r
      WHERE r.lane_seq <@ (SELECT range_agg(x.seqs) FROM awa.attempt_closures x
                            WHERE x.outcome = 'completed' AND x.closed_at <@ p_period);

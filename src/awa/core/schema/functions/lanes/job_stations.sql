@@ -9,7 +9,7 @@ RETURNS TABLE (lane_seq bigint, queue text, priority smallint, ready_at timestam
                claimed_at timestamptz, runtime_id uuid, host text, pid int,
                outcome awa.attempt_outcome, closed_at timestamptz,
                dead_reason text, dead_at timestamptz)
-LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off AS $$
     SELECT r.lane_seq, l.queue, l.priority, r.ready_at, r.created_at, r.attempt, c.claimed_at,
            c.runtime_id, t.host, t.pid, x.outcome, x.closed_at,
            d.reason AS dead_reason, d.at AS dead_at

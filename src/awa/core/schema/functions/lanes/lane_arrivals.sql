@@ -5,7 +5,7 @@ CREATE OR REPLACE FUNCTION awa.lanes_with_arrivals(p_lanes int[], p_after bigint
 RETURNS SETOF int
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET enable_sort = off SET enable_incremental_sort = off SET jit = off AS $$
+SET enable_sort = off SET enable_incremental_sort = off AS $$
 DECLARE
     ended constant xid8[] := ARRAY(SELECT running FROM pg_snapshot_xip(p_seen) running
                                     WHERE pg_visible_in_snapshot(running, pg_current_snapshot()));
@@ -28,8 +28,7 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.front_kinds(p_lanes int[], p_limit int)
 RETURNS TABLE (lane_id int, walked int, next_seq bigint, kinds text[])
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 #variable_conflict use_column
 BEGIN
     RETURN QUERY

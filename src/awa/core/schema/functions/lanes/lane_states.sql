@@ -7,8 +7,7 @@ CREATE OR REPLACE FUNCTION awa.lane_states_of(p_ids bigint[])
 RETURNS TABLE (job_id bigint, address tid, slot smallint, lane_id int, lane_seq bigint,
                claim_no bigint, state text, closed_at timestamptz, queue text, priority smallint)
 LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 #variable_conflict use_column
 BEGIN
     RETURN QUERY

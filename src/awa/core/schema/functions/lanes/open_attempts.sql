@@ -7,7 +7,7 @@
 CREATE OR REPLACE FUNCTION awa.open_attempts(p_runtime uuid, p_since timestamptz)
 RETURNS TABLE (lane_id int, claim_no bigint, lane_seq bigint, claimed_at timestamptz,
                deadline_at timestamptz)
-LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE sql STABLE SET enable_seqscan = off AS $$
     WITH claims AS (
         SELECT c.slot, c.lane_id, c.claim_no, c.claimed_at, c.deadline_at, c.seqs AS wanted
           FROM awa.lane_claims c WHERE c.runtime_id = p_runtime AND c.claimed_at >= p_since
@@ -36,7 +36,7 @@ $$;
 -- of all claims. OFFSET 0 keeps it from joining that way, and the setting from scanning per row.
 CREATE OR REPLACE FUNCTION awa.deadline_passed(p_now timestamptz) RETURNS boolean
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 BEGIN
     RETURN EXISTS (SELECT FROM awa.runtimes r CROSS JOIN LATERAL (
                           SELECT FROM awa.lane_claims c

@@ -6,8 +6,7 @@
 CREATE OR REPLACE FUNCTION awa.unchecked_claims(p_limit int)
 RETURNS TABLE (lane_id int, claim_no bigint, claims bigint, open_nos bigint[])
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 #variable_conflict use_column
 BEGIN
     RETURN QUERY
@@ -45,8 +44,7 @@ CREATE OR REPLACE FUNCTION awa.all_open_attempts(p_unchecked_max int)
 RETURNS TABLE (runtime_id uuid, lane_id int, claim_no bigint, lane_seq bigint,
                claimed_at timestamptz)
 LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 #variable_conflict use_column
 BEGIN
     RETURN QUERY
@@ -69,7 +67,7 @@ END $$;
 -- index: as awa.all_open_attempts
 -- bound: as awa.all_open_attempts
 CREATE OR REPLACE FUNCTION awa.check_claims(p_limit int) RETURNS int
-LANGUAGE sql VOLATILE SET jit = off AS $$
+LANGUAGE sql VOLATILE AS $$
     WITH still_open AS MATERIALIZED (
         SELECT o.lane_id, array_agg(DISTINCT o.claim_no) AS open_nos
           FROM awa.all_open_attempts(0) o GROUP BY o.lane_id

@@ -10,7 +10,7 @@ CREATE OR REPLACE FUNCTION awa.overdue_slots(p_due_before timestamptz, p_keep_fr
 RETURNS TABLE (oldest_at timestamptz, cause text, queue text, jobs bigint, newest_at timestamptz,
                pid int)
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = on SET synchronize_seqscans = off
-SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+SET max_parallel_workers_per_gather = 0 AS $$
 DECLARE
     late awa.ring_slots;
 BEGIN

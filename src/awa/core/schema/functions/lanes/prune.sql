@@ -13,7 +13,7 @@
 -- that.
 CREATE OR REPLACE FUNCTION awa.prune_slot(
     p_slot int, p_keep_s float8, p_carry_limit int, p_now timestamptz DEFAULT NULL) RETURNS text
-LANGUAGE plpgsql VOLATILE SET lock_timeout = '50ms' SET jit = off
+LANGUAGE plpgsql VOLATILE SET lock_timeout = '50ms'
 SET plan_cache_mode = force_custom_plan AS $$
 DECLARE
     now_ constant timestamptz := coalesce(p_now, clock_timestamp());

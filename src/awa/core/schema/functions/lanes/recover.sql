@@ -4,7 +4,7 @@
 -- Writers are locked out: a row of an open transaction below the new trusted_from would never be
 -- found again.
 CREATE OR REPLACE FUNCTION awa.recover_after_restore() RETURNS boolean
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
     high bigint;
 BEGIN

@@ -3,7 +3,7 @@
 -- bound: the given rows
 CREATE OR REPLACE FUNCTION awa.running_attempts(p_ids bigint[])
 RETURNS TABLE (job_id bigint, lane_id int, claim_no bigint, lane_seq bigint, runtime_id uuid)
-LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off AS $$
     SELECT r.job_id, c.lane_id, c.claim_no, r.lane_seq, c.runtime_id
       FROM unnest(p_ids) u(id)
      CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e WHERE e.job_id = u.id

@@ -44,8 +44,7 @@ END $$;
 -- Closures are appended, so a scan from the start would pass all expired ones in each check.
 CREATE OR REPLACE FUNCTION awa.last_closure_since(
     p_slot int, p_since timestamptz, OUT closed_at timestamptz, OUT lane_id int)
-LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_custom_plan SET enable_seqscan = off
-SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_custom_plan SET enable_seqscan = off AS $$
 DECLARE
     first_page bigint := pg_relation_size(('awa.attempt_closures_' || p_slot)::regclass)
                          / current_setting('block_size')::bigint;
@@ -75,7 +74,7 @@ LANGUAGE sql VOLATILE RETURN (awa.last_closure_since(p_slot, p_since)).closed_at
 -- bound: the given positions, because the caller's exclusive lock blocks all claims
 CREATE OR REPLACE FUNCTION awa.has_closures_at(p_slot int, p_seqs bigint[], p_since timestamptz)
     RETURNS boolean
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 BEGIN
     RETURN EXISTS (
         SELECT FROM (SELECT DISTINCT k.* FROM unnest(p_seqs) u(seq) CROSS JOIN LATERAL (

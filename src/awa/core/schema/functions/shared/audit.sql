@@ -134,7 +134,7 @@ CREATE OR REPLACE TRIGGER note_deleted AFTER DELETE ON awa.batch_operation_items
 -- index: batch_operation_events (operation_id, id) and (at)
 -- bound: the events of this operation, and those before the horizon
 CREATE OR REPLACE FUNCTION awa.purge_events() RETURNS trigger
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 BEGIN
     DELETE FROM awa.batch_operation_events e
      WHERE (e.at < awa.audit_horizon() OR (e.operation_id = old.id AND awa.is_owner()))

@@ -73,8 +73,7 @@ LANGUAGE sql VOLATILE
 -- lane with a row, and so passes all unused lanes before it.
 CREATE OR REPLACE FUNCTION awa.used_lanes(p_lanes int[] DEFAULT NULL) RETURNS SETOF int
 LANGUAGE plpgsql STABLE ROWS 10
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     lane int;
     next_used int := -1;

@@ -137,7 +137,7 @@ UNION ALL SELECT s.workflow_id, s.payload, NULL FROM awa.workflow_signals s;
 CREATE OR REPLACE FUNCTION awa.records_mention(p_id bigint, p_state text, p_values text[])
 RETURNS boolean
 LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 BEGIN
     -- A statement of its own, because opening the partitions costs more than all the rest.
     IF p_state = 'completed' THEN

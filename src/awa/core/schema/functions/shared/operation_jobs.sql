@@ -4,7 +4,7 @@
 -- index: purged_operations (purged_at), batch_operations primary key
 -- bound: the rows that are older than a year
 CREATE OR REPLACE FUNCTION awa.remember_purged() RETURNS trigger
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 BEGIN
     DELETE FROM awa.purged_operations p
      WHERE p.id = old.id OR p.purged_at < now() - interval '1 year' AND NOT EXISTS (
@@ -28,7 +28,7 @@ SELECT p.id, p.continues, p.first_operation, true FROM awa.purged_operations p
 -- Returns the known operations that a whole or short id can mean.
 -- index: batch_operations and purged_operations primary keys
 CREATE OR REPLACE FUNCTION awa.operations_named(p_id text) RETURNS uuid[]
-LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
     digits constant text := replace(p_id, '-', '');
 BEGIN
@@ -44,7 +44,7 @@ END $$;
 -- A whole id needs no row, because a database of a fleet may have no part of the operation.
 CREATE OR REPLACE FUNCTION awa.operation_chain(p_id text) RETURNS uuid[]
 LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     chain uuid[];
 BEGIN
@@ -103,7 +103,7 @@ LANGUAGE sql STABLE
 -- index: batch_operation_items primary key
 -- bound: their items
 CREATE OR REPLACE FUNCTION awa.jobs_of_operation(p_id text) RETURNS bigint[]
-LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
     chain constant uuid[] := awa.operation_chain(p_id);
 BEGIN

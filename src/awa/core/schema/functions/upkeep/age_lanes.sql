@@ -12,8 +12,7 @@ DROP FUNCTION IF EXISTS awa.age_lanes(float8, timestamptz);
 CREATE OR REPLACE FUNCTION awa.age_lanes(
     p_step_s float8, p_now timestamptz DEFAULT NULL, p_first_lane int DEFAULT 0,
     p_last_lane int DEFAULT 2147483647) RETURNS int
-LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off
-    SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     used constant int[] := ARRAY(SELECT awa.used_lanes(ARRAY(
         SELECT l.lane_id FROM awa.lanes l WHERE l.lane_id BETWEEN p_first_lane AND p_last_lane)));

@@ -3,7 +3,7 @@
 -- index: deferred_jobs (run_at, job_id)
 -- bound: p_limit jobs, the most overdue first; locked rows are left for the next call
 CREATE OR REPLACE FUNCTION awa.promote(p_limit int, p_now timestamptz DEFAULT NULL) RETURNS int
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     due constant timestamptz := coalesce(p_now, clock_timestamp());

@@ -58,7 +58,7 @@ CREATE OR REPLACE FUNCTION awa.last_runtime(
     p_id bigint, p_state text, p_attempt int, p_errors jsonb)
 RETURNS uuid
 LANGUAGE plpgsql STABLE COST 1000
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     runtime uuid;
 BEGIN
@@ -73,7 +73,7 @@ END $$;
 -- reads all jobs, this is much faster than a look-up for each.
 -- bound: the bound of awa.lane_jobs_completed_by, and the completed jobs in finished_jobs
 CREATE OR REPLACE FUNCTION awa.completed_in_release(p_release text) RETURNS int8multirange
-LANGUAGE sql STABLE SET jit = off AS $$
+LANGUAGE sql STABLE AS $$
     WITH own AS MATERIALIZED (SELECT t.id FROM awa.known_runtimes t WHERE t.release = p_release)
     SELECT awa.lane_jobs_completed_by(ARRAY(SELECT id FROM own))
            + coalesce(range_agg(int8range(f.job_id, f.job_id + 1)), '{}')

@@ -13,7 +13,7 @@ CREATE OR REPLACE FUNCTION awa.rescue(
     OUT runtimes_declared_dead int, OUT attempts_rescued int, OUT deadlines_passed int)
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_hashjoin = off
-SET enable_mergejoin = off SET jit = off AS $$
+SET enable_mergejoin = off AS $$
 DECLARE
     now_ constant timestamptz := coalesce(p_now, clock_timestamp());
 BEGIN

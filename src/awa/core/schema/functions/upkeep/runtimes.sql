@@ -15,7 +15,7 @@ CREATE OR REPLACE FUNCTION awa.heartbeat(
     p_runtime uuid, p_open_since timestamptz, p_lanes int[], p_claim_nos bigint[], p_seqs bigint[],
     p_progress jsonb[] DEFAULT NULL, p_metadata jsonb[] DEFAULT NULL,
     p_holds_no_others boolean DEFAULT false, OUT alive boolean, OUT db_now timestamptz, OUT lost bigint[])
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
     -- One set for all look-ups, because comparing each claim with each attempt is quadratic
     owned int8multirange;

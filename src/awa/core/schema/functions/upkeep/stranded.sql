@@ -8,7 +8,7 @@
 CREATE OR REPLACE FUNCTION awa.unheld_attempts(p_unchecked_max int)
 RETURNS TABLE (runtime_id uuid, lane_id int, claim_no bigint, lane_seq bigint, job_id bigint,
                open_since timestamptz)
-LANGUAGE sql VOLATILE SET jit = off AS $$
+LANGUAGE sql VOLATILE AS $$
     SELECT k.runtime_id, k.lane_id, k.claim_no, k.lane_seq, e.job_id, k.open_since
       FROM (SELECT o.*, CASE WHEN r.state = 'alive' THEN r.open_since END AS open_since
               FROM awa.all_open_attempts(p_unchecked_max) o
@@ -42,7 +42,7 @@ $$;
 CREATE OR REPLACE FUNCTION awa.rescue_stranded(p_limit int)
 RETURNS TABLE (job_id bigint, kind text, queue text, state text, attempt int, max_attempts int,
                error text, host text, pid int)
-LANGUAGE plpgsql VOLATILE SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE AS $$
 #variable_conflict use_column
 DECLARE
     reason_text constant text := 'no worker held this attempt although it was running; '

@@ -14,8 +14,7 @@ SELECT NULL::text AS state, NULL::timestamptz AS claimed_at, NULL::timestamptz A
 -- bound: one claim and its closures
 CREATE OR REPLACE FUNCTION awa.attempt_at(p_slot smallint, p_seq bigint) RETURNS awa.attempt_facts
 LANGUAGE plpgsql STABLE SECURITY DEFINER COST 10
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     attempt awa.attempt_facts;
 BEGIN
@@ -61,8 +60,7 @@ END $$;
 -- A position is claimed once and closed once, so the order doesn't matter: a claim or a closure
 -- flips the low bit, and a completion flips both.
 CREATE OR REPLACE FUNCTION awa.state_map(OUT skipped bigint, OUT words bigint[])
-LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = on SET enable_sort = off
-SET jit = off AS $$
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = on SET enable_sort = off AS $$
 DECLARE
     words_max constant int := 2097152;
     low_bits constant bigint := x'5555555555555555'::bigint;

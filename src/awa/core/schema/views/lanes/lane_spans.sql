@@ -9,7 +9,7 @@ CREATE OR REPLACE FUNCTION awa.lane_spans(p_lanes int[])
 RETURNS TABLE (lane_id int, first_seq bigint, past_seq bigint, last_dead bigint)
 LANGUAGE plpgsql STABLE SECURITY DEFINER ROWS 1
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
+SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 #variable_conflict use_column
 BEGIN
     RETURN QUERY
@@ -41,8 +41,7 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.dead_in_span(p_lane int, p_first bigint, p_past bigint)
     RETURNS int8multirange
 LANGUAGE plpgsql STABLE SECURITY DEFINER
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 BEGIN
     RETURN (SELECT coalesce(range_agg(int8range(t.first_seq, t.last_seq + 1)), '{}')
               FROM (SELECT i.first_seq, i.last_seq FROM awa.ready_tombstones i
@@ -68,8 +67,7 @@ RETURNS TABLE (lane_id int, lane_seq bigint)
 LANGUAGE plpgsql STABLE ROWS 10
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
 SET enable_sort = off
-SET enable_incremental_sort = off SET enable_hashjoin = off SET enable_mergejoin = off
-SET jit = off AS $$
+SET enable_incremental_sort = off SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 #variable_conflict use_column
 BEGIN
     RETURN QUERY

@@ -12,7 +12,7 @@ CREATE OR REPLACE FUNCTION awa.lane_stretches(p_lanes int[] DEFAULT NULL)
 RETURNS TABLE (lane_id int, first_seq bigint, past_seq bigint, dead int8multirange)
 LANGUAGE plpgsql STABLE ROWS 100
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
+SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 #variable_conflict use_column
 DECLARE
     small_max constant bigint := 50;  -- positions

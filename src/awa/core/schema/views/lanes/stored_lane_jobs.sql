@@ -6,7 +6,7 @@
 -- bound: the lanes' heads
 CREATE OR REPLACE FUNCTION awa.lane_cursors() RETURNS bigint[]
 LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 BEGIN
     RETURN ARRAY(SELECT coalesce((SELECT h.cursor FROM awa.lane_heads h WHERE h.lane_id = id), 0)
                    FROM generate_series(1, (SELECT max(l.lane_id) FROM awa.lanes l)) id
@@ -17,7 +17,7 @@ END $$;
 -- index: the indexes of awa.lane_spans, awa.open_attempts and awa.all_open_attempts
 -- bound: as theirs
 CREATE OR REPLACE FUNCTION awa.unended_positions() RETURNS int8multirange
-LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET jit = off AS $$
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
     RETURN (SELECT coalesce(range_agg(k.seqs), '{}')
               FROM (SELECT int8range(s.first_seq, s.past_seq) AS seqs FROM awa.lane_spans(NULL) s
@@ -39,7 +39,7 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.positions_ended(p_seqs int8range, p_from timestamptz,
                                                p_before timestamptz) RETURNS int8multirange
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off
-SET enable_bitmapscan = on SET jit = off AS $$
+SET enable_bitmapscan = on AS $$
 BEGIN
     IF upper_inf(p_seqs) THEN
         RETURN (SELECT coalesce(range_agg(x.seqs), '{}') FROM awa.attempt_closures x
@@ -61,7 +61,7 @@ END $$;
 -- bound: the claims of the range, or the claims of the runtimes
 CREATE OR REPLACE FUNCTION awa.positions_claimed(p_seqs int8range, p_runtimes uuid[])
 RETURNS int8multirange
-LANGUAGE plpgsql STABLE SET plan_cache_mode = force_custom_plan SET jit = off AS $$
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_custom_plan AS $$
 BEGIN
     RETURN '{(,)}' - int8multirange(p_seqs) + (
         SELECT coalesce(range_agg(c.seqs), '{}') FROM awa.lane_claims c
