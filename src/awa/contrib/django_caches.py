@@ -203,7 +203,8 @@ class _LoopPool:
         else:
             backend = caches.create_connection(self._alias)
             settings = _settings_of(backend)
-        handle = _handle_class(type(backend))(backend)
+        backend_class: type = type(backend)
+        handle = _handle_class(backend_class)(backend)
         self._loans.append(_Loan(backend, settings, ref(handle), ref(scope)))
         return handle
 

@@ -254,6 +254,7 @@ async def _read(conn: Connection, predicate: Predicate, within: str, params: Row
         async with run.new_cursor(conn, statement, dict_row, binary=True) as cursor:
             # A prepared statement would be planned without the size of the range.
             await cursor.execute(statement, params, prepare=False)
+            page: Row
             (page,) = await cursor.fetchall()
     return page
 
