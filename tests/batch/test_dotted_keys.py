@@ -200,6 +200,15 @@ async def test_operator_searches_and_cancels_in_the_console(client, visit, keys)
     assert await ids_of(client, "state:cancelled") == [nested]
 
 
+async def test_admin_can_submit_the_preview_of_an_operator(new_api, operator, add, source):
+    await add({"api": {"key_id": "k17"}})
+    body = {"op_kind": "cancel", "filter": where(f"{source}:api.key_id=k17"), "spec": {}}
+    token = (await operator.post("/api/batch-ops/preview", json=body)).json()["plan_token"]
+    admin = new_api(tokens=TOKENS, token="admin")
+    submitted = await admin.post("/api/batch-ops", json=body | {"plan_token": token})
+    assert submitted.status_code == 201
+
+
 async def test_hidden_field_stays_unsearchable_as_a_nested_value(operator, source):
     (field,) = where(f"{source}:a=1")
     condition = {"path": "api.token", "values": ["hunter"], "_awa_nested": True}

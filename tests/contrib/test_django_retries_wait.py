@@ -9,6 +9,7 @@ from asgiref.sync import sync_to_async
 
 from awa.apps.worker.attempts.attempt import Attempt
 from awa.contrib.django.tasks import DjangoTasks
+from awa.core.engine.maintaining.maintenance_tasks import take_pending_hooks
 from tests.fixtures.waiting import eventually
 
 
@@ -67,7 +68,8 @@ async def test_retry_waits_for_the_thread(client, provider, key, is_cleaning_up)
 
     job = await charge.enqueue()
     await client.start([("default", 2)])
-    assert (await first_error(client, job))["kind"] == "TimeoutError"
+    error = await first_error(client, job)
+    assert (error["kind"], "its retry" in error["error"]) == ("TimeoutError", True)
     await until_postponed(client, job)
     assert (await client.get_job(job.id)).state == "retryable"
     provider.may_answer.set()
@@ -90,6 +92,40 @@ async def test_next_job_of_the_key_waits_after_the_last_attempt(client, provider
     provider.may_answer.set()
     assert (await client.wait_job(second, timeout=60)).state == "completed"
     assert (provider.calls, provider.payments) == (1, 1)
+
+
+async def test_on_failed_waits_for_the_thread(client, provider, conn, monkeypatch):
+    monkeypatch.setattr("awa.apps.worker.pending_follow_ups.POLL_INTERVAL_S", 0.01)
+    payments_to_refund = []
+
+    def refund(job):
+        payments_to_refund.append(provider.payments)
+
+    @client.task(timeout=0.5, max_attempts=1, on_failed=refund)
+    async def charge() -> None:
+        await sync_to_async(provider.charge_once)()
+
+    job = await charge.enqueue()
+    await client.start([("default", 2)], roles=["worker"])
+    assert (await client.wait_job(job, timeout=60)).state == "failed"
+    assert await take_pending_hooks(conn, [job.kind], max_rows=1) == []
+    provider.may_answer.set()
+    assert await eventually(lambda: payments_to_refund) == [1]
+
+
+async def test_last_attempt_of_a_unique_job_keeps_its_key_for_the_thread(client, provider, caplog):
+    @client.task(timeout=0.5, max_attempts=1)
+    async def charge() -> None:
+        await sync_to_async(provider.charge_once)()
+
+    once = charge.options(unique_opts={"by_args": True, "on_conflict": "ignore"})
+    job = await once.enqueue()
+    await client.start([("default", 2)], roles=["worker"])
+    await eventually(lambda: f"job {job.id}" in caplog.text)
+    assert (await once.enqueue()).insertion == "ignored"
+    provider.may_answer.set()
+    assert (await client.wait_job(job, timeout=60)).errors[0]["kind"] == "TimeoutError"
+    assert (await once.enqueue()).insertion == "inserted"
 
 
 async def test_shutdown_waits_for_the_thread_and_then_frees_the_retry(

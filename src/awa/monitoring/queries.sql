@@ -277,7 +277,9 @@ SELECT o.kind, count(*) AS owed, extract(epoch
                 WHERE r.state = 'alive'
                   AND r.heartbeat_at > clock_timestamp() - make_interval(secs => %(stale_s)s)
                   AND o.kind = ANY (r.on_failed)) AS known
-  FROM (SELECT k.kind, k.owed_at FROM awa.owed_follow_ups k ORDER BY k.id LIMIT %(limit)s) o
+  FROM (SELECT k.kind, k.owed_at FROM awa.owed_follow_ups k
+         WHERE k.job_id <> ALL ((SELECT awa.delayed_jobs())::bigint[])
+         ORDER BY k.id LIMIT %(limit)s) o
  GROUP BY o.kind ORDER BY o.kind
 
 

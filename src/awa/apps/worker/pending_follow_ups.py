@@ -6,7 +6,8 @@ these jobs back into their lanes when it starts.
 If a job fails because its last worker died or its deadline passed, the maintenance leader ends it.
 The leader doesn't know the tasks, so it only records that the job's `on_failed` has to be called
 (awa.rescue). A worker that knows the kind calls it, inserts the follow-ups and deletes the record
-in one transaction.
+in one transaction. The hook of a Django task that has timed out in the ORM takes the same way, once
+that thread has returned.
 """
 
 from __future__ import annotations

@@ -123,3 +123,12 @@ SELECT ended.lane_seq, awa.state_after(ended.outcome)
         -- The job's remaining attempts and the circuit breakers decide what a failure leads to.
         OR (report.outcome IN ('retried', 'failed')
             AND ended.outcome IN ('retried', 'failed', 'snoozed')))
+
+
+-- name: job_with_unique_key
+-- Returns the job at a position if it holds a unique key while it runs, but not once it has failed.
+-- index: ready_entries (lane_id, lane_seq)
+-- params: lane, seq
+SELECT e.job_id FROM awa.ready_entries e
+ WHERE e.lane_id = %(lane)s AND e.lane_seq = %(seq)s
+   AND awa.holds_key_in(e.unique_key, 'running') AND NOT awa.holds_key_in(e.unique_key, 'failed')

@@ -38,6 +38,7 @@ from awa.apps.worker.running.hooks import Hooks
 from awa.apps.worker.running.lifespans import Lifespans
 from awa.apps.worker.running.runners import THREAD_CHECK_S
 from awa.apps.worker.running.thread_calls import HUNG_AFTER_S, has_young_calls
+from awa.apps.worker.running.timeouts import keeps_unique_key
 from awa.apps.worker.running.workflows import Journals
 from awa.apps.worker.support.connections import Connections
 from awa.apps.worker.support.frameworks import prepare_frameworks
@@ -374,6 +375,7 @@ class Worker:
         ledger = HeldAttempts(runtime_id, db_now, self.heartbeat.flush, self.callbacks)
         ledger.on_failed = on_failed
         ledger.on_timeout = self._end_at_timeout
+        ledger.keeps_unique_key = partial(keeps_unique_key, self.pool)
         ledger.report_end = self.finisher.end
         ledger.kinds = kinds
         ledger.journals = self.journals
@@ -397,13 +399,17 @@ class Worker:
     async def _join_threads(self, until_s: float) -> None:
         """Wait for threads that outlive their attempts, unless `hurry` is called."""
         self.ledger.threads_until_s = until_s
-        if had_threads := self._has_threads_to_join():
-            log.info("waiting up to the shutdown timeout for threads that have outlived their jobs")
+        had_threads = self._has_threads_to_join()
+        # The supervisor's notice that it doesn't replace this process may be on its way.
+        log_at_s = monotonic() + UNWIND_S
         while monotonic() < until_s and not self._hurry.is_set():
             has_threads = self._has_threads_to_join()
             # Check twice, because a call that has ended may have made room for a queued one.
             if not (has_threads or had_threads):
                 return
+            if has_threads and monotonic() >= log_at_s:
+                log.info("waiting up to the shutdown timeout for threads that outlive their jobs")
+                log_at_s = math.inf
             had_threads = has_threads
             await wait(self._hurry, min(THREAD_CHECK_S, until_s - monotonic()))
 

@@ -28,7 +28,7 @@ from awa.core.db.run import Connection
 from awa.core.errors import Conflict, DatabaseError, FieldProblem, ValidationError, invalid_field
 from awa.core.fleet.gather import Databases, as_only, is_fleet
 from awa.core.query.filter import JobFilter
-from awa.core.query.paths import NESTED, PATH_FIELDS
+from awa.core.query.paths import PATH_FIELDS
 from awa.core.query.redaction.marks import refuse_marks
 from awa.core.settings import PlanLimits
 from awa.core.states import WAITING_STATES, JobState
@@ -288,8 +288,7 @@ def _canonical(name: str, value: Any) -> Any:
     if name in PATH_FIELDS and isinstance(value, list):
         return sorted(_canonical(name, listed) for listed in value)
     if name in PATH_FIELDS:
-        nested = [NESTED] if NESTED in value else []
-        return [value["path"], value.get("list") or sorted(value.listed), *nested]
+        return [value["path"], value.get("list") or sorted(value.listed)]
     return sorted(set(value)) if name in _SETS else value
 
 

@@ -17,7 +17,7 @@ FOUND_MAX_JOBS: Final = 1_000
 READ_MAX_EVENTS: Final = 20
 EVENTS_WINDOW_S: Final = 86_400
 
-_IF_HUNG: Final = "If the jobs hang, give their task a `timeout`."
+_IF_HUNG: Final = "If the jobs hang, give their task a `timeout` (in Celery, a `time_limit`)."
 _IF_LONG: Final = (
     "When job.should_stop() is true, save a checkpoint and return awa.Snooze(0). In a workflow, "
     "use shorter steps. Or raise the shutdown timeout (AWA_SHUTDOWN_TIMEOUT_S), and the time that "

@@ -504,6 +504,7 @@ class HeldAttempts(Ledger[Attempt]):
         "cut_off_s",
         "flush_progress",
         "journals",
+        "keeps_unique_key",
         "kinds",
         "mask",
         "on_failed",
@@ -542,6 +543,8 @@ class HeldAttempts(Ledger[Attempt]):
         self.on_failed: list[str] = []
         # Reports an attempt whose handler outlives its timeout, with the error and the seconds.
         self.on_timeout: Callable[[Attempt, str, float], None] = lambda *_: None
+        # Returns whether an attempt's job has a unique key that its failure would release.
+        self.keeps_unique_key: Callable[[Attempt], Awaitable[bool]] | None = None
         # Reports an attempt that keeps its slot, with its result and the seconds.
         self.report_end: Callable[[Attempt, AttemptResult, float], None] = lambda *_: None
         # All kinds that this runtime knows, as registered.

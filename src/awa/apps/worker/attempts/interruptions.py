@@ -70,7 +70,8 @@ def log_interruption(attempt: Attempt, outcome: AttemptOutcome) -> None:
     if _starts_again(attempt, outcome) and not _goes_first(attempt):
         log.warning(
             "job %d (%s) goes behind the waiting jobs, because a shutdown has stopped it again "
-            "without a new checkpoint; if it hangs, give its task a `timeout`",
+            "without a new checkpoint; if it hangs, give its task a `timeout` (in Celery, a "
+            "`time_limit`)",
             row.job_id,
             row.kind,
         )

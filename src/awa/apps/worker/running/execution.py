@@ -9,6 +9,7 @@ import asyncio
 import inspect
 from collections.abc import Callable
 from contextvars import Token
+from dataclasses import replace
 from time import monotonic
 from typing import Any, Final
 
@@ -328,9 +329,12 @@ def past_timeout(attempt: Attempt, message: str) -> AttemptResult:
     except Exception:  # the arguments have been read before, but a validator can change its mind
         ending = _ended(attempt, None, None, TimeoutError(message))
     else:
+        if task.is_async and task.kind in attempt.ledger.on_failed:
+            task = replace(task, on_failed=None)  # pending_follow_ups.py calls it after the thread
         ending = _ended(attempt, task, job, TimeoutError(message))
     if task is not None and task.is_async:  # only its own thread makes it outlive the timeout
         attempt.await_own_thread()
+        message += "; its retry and its concurrency key wait until Django's ORM has returned"
     # The database makes a sequential key or a workflow wait for such a handler.
     error = AttemptError(error=message, kind="TimeoutError", still_running=True)
     return without_secrets(attempt, ending._replace(error=error))

@@ -227,6 +227,9 @@ async def _wait_for_threads(attempt: Attempt, ending: AttemptResult, busy_s: flo
 
 
 def _log_late_end(attempt: Attempt) -> None:
+    runner = asyncio.current_task()
+    if attempt.ledger.stopping and runner is not None and runner.cancelling():
+        return  # the shutdown has given up on the thread
     log.warning(
         "the thread of job %d of kind %s has ended, %.1f s after its attempt had timed out; its "
         "result is ignored",

@@ -16,7 +16,11 @@ from typing import Any, Final, TypeVar
 
 from awa.apps.worker.attempts.attempt import Attempt
 from awa.apps.worker.attempts.stacks import line_of_handler, line_of_task, stack_of_handler
-from awa.core.errors import ValidationError
+from awa.apps.worker.support.pacing import Retry
+from awa.core.db import run
+from awa.core.db.pool import Pool, connection
+from awa.core.errors import AwaError, ValidationError
+from awa.core.logs import Log
 from awa.core.options import TIMEOUT_KEY, check_time_limit
 from awa.core.outcome import TerminalError
 from awa.core.tasks.task import Task
@@ -26,6 +30,8 @@ T = TypeVar("T")
 
 # How long to wait for a call in a cancelled handler's own thread, which blocks its cleanup.
 OWN_THREAD_MAX_S: Final = 1.0
+
+log = Log("awa.worker")
 
 
 def applies_timeout(handler: H) -> H:
@@ -66,6 +72,18 @@ async def timeout_in_process(attempt: Attempt, task: Task[Any]) -> TimeoutError:
     return TimeoutError(_message("killed", task.timeout_s, line))
 
 
+async def keeps_unique_key(pool: Pool, attempt: Attempt) -> bool:
+    """Return whether the job's failure would release its unique key."""
+    position = {"lane": attempt.row.lane_id, "seq": attempt.row.lane_seq}
+    retry = Retry("reading the unique key of a job that has timed out")
+    while True:
+        try:
+            async with connection(pool) as conn:
+                return await run.row(conn, "worker/job_with_unique_key", position) is not None
+        except AwaError as problem:  # its failure couldn't be stored now either
+            await retry.after(problem)
+
+
 def _message(what: str, timeout_s: float | None, line: str | None) -> str:
     text = f"{what} at its timeout of {timeout_s:g} s"
     return f"{text}: {line}" if line else text
@@ -79,7 +97,7 @@ class TimeLimit:
         self._timeout_s = timeout_s
         self._loop = asyncio.get_running_loop()
         self._began_s = self._loop.time()
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: asyncio.TimerHandle | asyncio.Task[None] | None = None
         self._message: str | None = None
         self._thread_freed: asyncio.Future[object] | None = None
         attempt.note_timeout(None)  # a middleware may call the handler again
@@ -127,10 +145,23 @@ class TimeLimit:
 
     def _end_if_stuck(self, thread_freed: asyncio.Future[object], message: str) -> None:
         self._thread_freed = thread_freed
-        self._timer = self._loop.call_later(
-            OWN_THREAD_MAX_S, self._end_attempt, message, context=Context()
-        )
+        self._timer = self._loop.create_task(self._end_beside_thread(message), context=Context())
         thread_freed.add_done_callback(lambda _: self._stop_timer())
+
+    async def _end_beside_thread(self, message: str) -> None:
+        """End the attempt without its own thread, unless a duplicate could then run beside that."""
+        await asyncio.sleep(OWN_THREAD_MAX_S)
+        attempt, row = self._attempt, self._attempt.row
+        keeps_key = attempt.ledger.keeps_unique_key
+        if row.attempt >= row.max_attempts and keeps_key is not None and await keeps_key(attempt):
+            log.warning(
+                "job %d (%s) has reached its timeout, but keeps its unique key and doesn't fail "
+                "until Django's ORM has returned",
+                row.job_id,
+                row.kind,
+            )
+        else:
+            self._end_attempt(message)
 
     def _end_attempt(self, message: str) -> None:
         self._attempt.end_at_timeout(message, self._loop.time() - self._began_s)

@@ -229,13 +229,15 @@ SELECT u.queue, u.kind, u.workers, u.knowing, w.jobs, w.since, w.argument
 
 
 -- name: take_pending_hooks
--- Takes the oldest pending on_failed hooks of these kinds, and deletes their records.
+-- Takes the oldest pending on_failed hooks of these kinds, and deletes their records. A hook waits
+-- while the handler of its job still runs.
 -- moves: deletes rows of awa.owed_follow_ups
 -- index: owed_follow_ups (kind, id) and primary key
 -- bound: `limit` rows; skips rows that are locked by other transactions
 -- params: kinds, limit
 DELETE FROM awa.owed_follow_ups o
  USING (SELECT k.id FROM awa.owed_follow_ups k WHERE k.kind = ANY (%(kinds)b::text[])
+           AND k.job_id <> ALL ((SELECT awa.delayed_jobs())::bigint[])
          ORDER BY k.id LIMIT %(limit)s FOR UPDATE SKIP LOCKED) locked
  WHERE o.id = locked.id
 RETURNING o.id AS owed_id, o.job_id AS id, o.kind, o.queue, 'failed' AS state, o.priority,

@@ -111,6 +111,11 @@ BEGIN
     END IF;
     IF outcomes && '{failed,cancelled,recorded}' THEN
         PERFORM awa.store_finished(ended, p_slot, p_runtime, ended_at);
+        IF 'TimeoutError' = ANY (error_kinds) THEN  -- on_failed waits for the handler's thread too
+            PERFORM awa.owe_follow_ups(array_agg(j.job_id))
+               FROM unnest(ended) j JOIN awa.runtimes r ON r.id = p_runtime
+              WHERE j.error ? 'awaits_thread' AND j.kind = ANY (r.on_failed) HAVING count(*) > 0;
+        END IF;
     END IF;
 
     -- 5. Close the attempts. This follows the steps that read the jobs' old rows, because the
