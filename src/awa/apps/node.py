@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
-from functools import partial
 from time import monotonic
 from typing import Any, Final
 
@@ -13,11 +12,15 @@ from awa.apps.client.client import RunMethods
 from awa.apps.maintenance.maintenance import Maintenance
 from awa.apps.maintenance.rounds import leader_sleeper, runner_sleeper
 from awa.apps.worker.runtime import Worker
+from awa.apps.worker.support.connections import Connections
 from awa.apps.worker.support.options import OtherQueues, QueueOptions, queue_options
+from awa.apps.worker.support.pacing import Retry
 from awa.apps.worker.support.services import kept_alive
+from awa.core.db.budget import LAYOUT, Layout
 from awa.core.db.migrate import check_schema
 from awa.core.db.pool import connection
 from awa.core.db.run import Connection
+from awa.core.engine.working import runtimes
 from awa.core.errors import AwaError, invalid_field, nearest
 from awa.core.logs import Log
 from awa.core.settings import Settings
@@ -75,6 +78,8 @@ class Node:
         self._sleeper = leader_sleeper()
         self._runner = runner_sleeper()
         self._declared: list[str] = []  # filled in before the worker registers
+        # A worker process takes over if the maintenance process beside it can't start.
+        may_maintain = "maintenance" in self.roles or (LAYOUT.get() or Layout()).maintenance_apart
         self.worker: Worker = new_worker(
             client.pool,
             client.tasks,
@@ -88,8 +93,9 @@ class Node:
             hooks=client.hooks,
             # A process with maintenance only doesn't know which schedules the program declares.
             schedules=self._declared if "worker" in self.roles else None,
-            sleepers=[self._sleeper, self._runner] if "maintenance" in self.roles else [],
+            sleepers=[self._sleeper, self._runner] if may_maintain else [],
         )
+        self._roles_changed = asyncio.Event()  # a shutdown sets it too
         self._stop_maintenance = asyncio.Event()
         self._maintenance: asyncio.Task[None] | None = None
 
@@ -110,17 +116,44 @@ class Node:
             except BaseException:  # a start that is cancelled must leave no worker behind
                 await self.worker.shutdown(0.0)
                 raise
-        if "maintenance" in self.roles:
-            maintenance = Maintenance(
+        run = kept_alive("maintenance", self._maintain)
+        self._maintenance = asyncio.create_task(run, name="awa maintenance")
+
+    def add_maintenance(self) -> None:
+        """Take on the role maintenance, without disturbing the worker."""
+        self.roles |= {"maintenance"}
+        self._roles_changed.set()
+
+    async def _maintain(self) -> None:
+        if "maintenance" not in self.roles:
+            await self._roles_changed.wait()
+        retry = Retry("taking over maintenance")
+        while set(self.worker.roles) != self.roles and not self._stop_maintenance.is_set():
+            try:
+                await self._extend_worker()
+            except AwaError as problem:
+                await retry.after(problem, self._stop_maintenance)
+        if not self._stop_maintenance.is_set():
+            await Maintenance(
                 self.worker.pool,
                 lambda: self.worker.runtime_id,
                 self._client.settings,
                 reserved=self.worker.reserved.connection,
                 sleeper=self._sleeper,
                 operations_due=self._runner.signal,
-            )
-            run = kept_alive("maintenance", partial(maintenance.run, self._stop_maintenance))
-            self._maintenance = asyncio.create_task(run, name="awa maintenance")
+            ).run(self._stop_maintenance)
+
+    async def _extend_worker(self) -> None:
+        """Give the worker the connections and the registration of one that began with all roles."""
+        worker = self.worker
+        roles = tuple(sorted(self.roles))
+        bounds = Connections(self._client.pool, worker.settings, len(worker.queues), roles)
+        await worker.pool.resize(worker.pool.min_size, bounds.pool.max_size)
+        async with connection(worker.pool) as conn:
+            await bounds.record(conn, worker.runtime_id)
+            await runtimes.set_roles(conn, worker.runtime_id, roles)
+        worker.roles = roles
+        log.info("runtime %s now has the roles %s", worker.runtime_id, ", ".join(roles))
 
     async def shutdown(self, timeout_s: float) -> int:
         """Stop the worker and maintenance.
@@ -132,6 +165,7 @@ class Node:
             The number of unfinished jobs that went back to their queue.
         """
         self._stop_maintenance.set()
+        self._roles_changed.set()
         return await self.worker.shutdown(timeout_s, self._hand_over)
 
     async def _hand_over(self) -> None:

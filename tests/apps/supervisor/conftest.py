@@ -16,7 +16,7 @@ from tests.fixtures.commands import with_limits
 async def run(
     database_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[Run]:
-    """Start a supervisor with one worker process for the tasks in supervised.py."""
+    """Start a supervisor with worker processes for the tasks in supervised.py."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("AWA_DATABASE_URL", database_url)
     monkeypatch.setenv("AWA_CANCEL_GRACE_S", "0")
@@ -28,9 +28,9 @@ async def run(
     started: list[Supervisor] = []
     queues = ("--queue=default=1", "--queue=risky=1")
 
-    async def begin(policy: Policy, *options: str) -> Supervisor:
+    async def begin(policy: Policy, *options: str, processes: int = 1) -> Supervisor:
         command = (sys.executable, "-P", "-m", "awa", "worker", "run", "shop:client", *queues)
-        started.append(Supervisor((*command, *options), 1, policy))
+        started.append(Supervisor((*command, *options), processes, policy))
         await started[0].start()
         return started[0]
 

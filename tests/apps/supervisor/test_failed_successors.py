@@ -68,12 +68,14 @@ async def until_unready(supervisor: Supervisor, words: bytes) -> None:
     ids=["import", "lifespan"],
 )
 async def test_process_with_a_port_ends_before_its_successor_starts(
-    run: Run, client: awa.AsyncClient, code: str, limit: str
+    run: Run, client: awa.AsyncClient, caplog: pytest.LogCaptureFixture, code: str, limit: str
 ) -> None:
+    caplog.set_level("INFO", "awa.supervisor")
     deploy(code)
     (old,) = (await run(Policy(), limit)).processes
     assert await next_pid(client) == old.pid
     assert await asyncio.wait_for(old.exited, WAIT_S) == 0
+    assert caplog.text.count("Recycling it") == 1
     assert await next_pid(client) != old.pid
 
 
@@ -139,3 +141,10 @@ async def test_job_of_the_pool_names_the_port_that_its_process_cannot_open(
     job = await client.wait_job(await client.insert({}, kind="compute", max_attempts=1))
     assert "Address already in use" in job.errors[-1]["error"]
     assert "awa.metrics_registry" in job.errors[-1]["error"]
+
+
+@pytest.mark.long
+async def test_readiness_names_the_port_that_a_second_process_cannot_open(run: Run) -> None:
+    deploy(AT_IMPORT)
+    supervisor = await run(QUICK, processes=2)
+    await until_unready(supervisor, b"worker process 2 can't start, because a port")

@@ -44,6 +44,7 @@ log = Log("awa.supervisor")
 def replies(client: RunMethods) -> Mapping[str, Callable[..., Any]]:
     """Return a function for each request. They run in threads, while the event loop is blocked."""
     running = _running(client)
+    node = _node(client)
     loop = asyncio.get_running_loop()
 
     def workers() -> Mapping[str, Worker]:
@@ -52,6 +53,9 @@ def replies(client: RunMethods) -> Mapping[str, Callable[..., Any]]:
     # The supervisor replaces a process that stops, unless it has asked for that itself.
     for worker in workers().values():
         worker.is_replaced = True
+
+    def add_maintenance() -> None:
+        loop.call_soon_threadsafe(node.add_maintenance)
 
     def stopping() -> None:
         for worker in workers().values():
@@ -83,6 +87,7 @@ def replies(client: RunMethods) -> Mapping[str, Callable[..., Any]]:
     return {
         "status": lambda: asdict(running.status()),
         **_replacement_replies(running, workers, loop),
+        "add_maintenance": add_maintenance,
         "stopping": stopping,
         "handed_back": lambda: asyncio.run(_hand_back_if_blocked(workers())),
         "metrics": metrics,
@@ -150,9 +155,13 @@ def limit_lifetime(
         running.lifetime = lifetime
 
 
+def _node(client: RunMethods) -> Node | FleetNode:
+    assert isinstance(client._node, Node | FleetNode)
+    return client._node
+
+
 def _running(client: RunMethods) -> Worker | FleetNode:
-    node = client._node
-    assert isinstance(node, Node | FleetNode)
+    node = _node(client)
     return node.worker if isinstance(node, Node) else node
 
 

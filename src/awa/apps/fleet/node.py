@@ -103,6 +103,11 @@ class FleetNode:
             node.worker.stop_claiming()
         self._shared.may_claim.set()
 
+    def add_maintenance(self) -> None:
+        """Take on the role maintenance, also in a database that responds later."""
+        for node in self._nodes.values():
+            node.add_maintenance()
+
     def set_lifetime(self, lifetime: Lifetime) -> None:
         """Apply the limits of this process to the claims in all databases."""
         for node in self._nodes.values():
@@ -153,7 +158,8 @@ class FleetNode:
             await node.start()
         except BaseException:
             await node.worker.pool.close(0.0)
-            self._nodes[name] = self._new_node(self._members[name])  # a worker starts only once
+            # A worker starts only once.
+            self._nodes[name] = self._new_node(self._members[name], roles=node.roles)
             self._nodes[name].worker.lifetime = node.worker.lifetime
             raise
         self.workers = self.workers | {name: node.worker}  # other threads iterate over it

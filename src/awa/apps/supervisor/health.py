@@ -79,8 +79,7 @@ class Health:
     async def readyz(self) -> Response:
         """Return 503 unless all processes can run jobs."""
         numbers = range(1, self._supervisor.size + 1)
-        current = self._supervisor.current
-        problems = await asyncio.gather(*(_problem(current.get(number)) for number in numbers))
+        problems = await asyncio.gather(*map(self._problem_of, numbers))
         messages = [
             f"worker process {number} {problem}"
             for number, problem in zip(numbers, problems, strict=True)
@@ -101,6 +100,12 @@ class Health:
         )
         body = self._supervisor.metrics_text(await self._of_database(until_s))
         return Response(HTTPStatus.OK, body, CONTENT_TYPE_LATEST)
+
+    async def _problem_of(self, number: int) -> str | None:
+        process = self._supervisor.current.get(number)
+        if process and not process.is_working and self._supervisor.failed_on_port.get(number):
+            return "can't start, because a port that the application opens is in use"
+        return await _problem(process)
 
     async def _of_database(self, until_s: float) -> list[Family]:
         """Return the newest metrics of the database. A slow read continues for the next scrape."""

@@ -17,10 +17,10 @@ from typing import Any, Final, NamedTuple
 
 from awa.apps.supervisor import metrics
 from awa.apps.supervisor.crashes import CrashReports
-from awa.apps.supervisor.link import MAINTENANCE, STAND_IN, ProcessConfig
+from awa.apps.supervisor.link import MAINTAINING_WORKERS, MAINTENANCE, STAND_IN, ProcessConfig
 from awa.apps.supervisor.policy import Policy
 from awa.apps.supervisor.process import REPLY_TIMEOUT_S, WorkerProcess, reap_orphans
-from awa.apps.supervisor.replacement import NO_CONNECTIONS, Cause, Replacement
+from awa.apps.supervisor.replacement import NO_CONNECTIONS, NO_SUCCESSOR, Cause, Replacement
 from awa.apps.supervisor.unresponsive import UnresponsiveProcesses
 from awa.apps.worker.support.status import WorkerStatus
 from awa.core.logs import Log
@@ -68,6 +68,8 @@ class Supervisor:
         """The processes by number, without those that have been replaced."""
         self.healthy_s = monotonic()
         """When a worker process was last healthy. A database outage counts as healthy."""
+        self.failed_on_port: dict[int, bool] = {}
+        """By number: whether the process that has ended last found its port in use."""
         self.health_url: str | None = None
         self._command = tuple(command)
         self._policy = policy or Policy()
@@ -75,6 +77,7 @@ class Supervisor:
         self._crashes = CrashReports(self.processes)
         self._start_max_s = self._policy.start_max_s
         self._is_stopping = False
+        self._keeping_maintenance: asyncio.Task[None]
         self._overlapping: set[WorkerProcess] = set()
         self._totals = metrics.Totals()
         self._tasks: set[asyncio.Task[None]] = set()
@@ -102,7 +105,8 @@ class Supervisor:
         self._spawn(self._crashes.run())
         self._spawn(self._keep(first))
         if self._is_apart:
-            self._spawn(self._keep_maintenance(await self._launch(MAINTENANCE)))
+            maintenance = await self._launch(MAINTENANCE)
+            self._keeping_maintenance = self._spawn(self._keep_maintenance(maintenance))
         for number in range(2, self.size + 1):
             self._spawn(self._keep(await self._launch(number)))
 
@@ -150,15 +154,37 @@ class Supervisor:
             return
         log.warning(
             "%s %s. The application may allow only one process, for example because its import "
-            "opens a port. Restarting worker process 1 with maintenance, which its handlers can "
-            "slow down.",
+            "opens a port. Worker process 1 takes over maintenance, which its handlers can slow "
+            "down.",
             process,
             process.exit_reason,
         )
+        self._maintain_in_workers()
+
+    async def _free_port(self) -> None:
+        """End the maintenance process, if it may have got the port between two worker processes."""
+        holder = self.current.get(MAINTENANCE)
+        if holder is None or [child for child in self.processes if child.is_working] != [holder]:
+            return
+        log.warning(
+            "%s may have the port that the worker needs. Ending it. Worker process 1 takes over "
+            "maintenance, which its handlers can slow down.",
+            holder,
+        )
+        self._keeping_maintenance.cancel()
+        del self.current[MAINTENANCE]
+        self._maintain_in_workers()
+        await self._shut_down(holder)
+
+    def _maintain_in_workers(self) -> None:
         self._is_apart = False
-        for worker in self.processes:  # a successor that is starting has no maintenance either
-            if worker is self.current[1] or (worker.number == 1 and worker.is_starting):
-                worker.terminate()
+        for worker in self.processes:
+            self._spawn(self._pass_maintenance(worker))
+
+    async def _pass_maintenance(self, process: WorkerProcess) -> None:
+        """Add maintenance to a worker process that was launched without it, once that runs."""
+        if 1 <= process.number <= MAINTAINING_WORKERS and await process.start():
+            await process.request("add_maintenance", REPLY_TIMEOUT_S)
 
     async def _keep(self, process: WorkerProcess) -> None:
         """Keep a worker running, in this process or in those that replace it."""
@@ -187,6 +213,8 @@ class Supervisor:
             metrics.REPLACED.add(1, "blocked" if process.killed else "crashed")
             if process.failed_on_database:  # a new container wouldn't help
                 self.healthy_s = monotonic()
+            if "port_taken" in process.received and not process.is_maintenance:
+                await self._free_port()
             await asyncio.sleep(wait_s)
             is_unannounced = process.announces and "started" not in process.received
             process = await self._launch(process.number, announce=is_unannounced)
@@ -196,11 +224,13 @@ class Supervisor:
     ) -> WorkerProcess | None:
         """Replace a process when that is necessary. Returns None if it ends by itself."""
         replacement = Replacement(process, retiring, self._policy)
+        logged_code = None
         while cause := await self._must_be_replaced(process, replacement):
-            if cause.is_hung:
-                log.warning("%s %s. Replacing it.", process, cause.words)
-            else:
-                log.info("%s %s. Recycling it.", process, cause.words)
+            if cause.obstacle == NO_SUCCESSOR:
+                log.info("%s ends first, because its successor couldn't start beside it.", process)
+            elif cause.code != logged_code:
+                _log_replacement(process, cause)
+            logged_code = cause.code
             if obstacle := self._obstacle(process, retiring) or cause.obstacle:
                 return await self._replace_after_its_end(process, cause, obstacle)
             self._overlapping.add(process)
@@ -306,6 +336,8 @@ class Supervisor:
         self.processes.add(process)
         process.exited.add_done_callback(lambda _: self._ended(process))
         self._spawn(self._limit_start(process))
+        if config.maintenance_apart and not self._is_apart:  # that has changed during the launch
+            self._spawn(self._pass_maintenance(process))
         return process
 
     async def _limit_start(self, process: WorkerProcess) -> None:
@@ -339,6 +371,7 @@ class Supervisor:
 
     def _ended(self, process: WorkerProcess) -> None:
         self.processes.discard(process)
+        self.failed_on_port[process.number] = "port_taken" in process.received
         self._totals.keep(process.metrics)
         if not (process.exited.cancelled() or (process.killed and self._is_stopping)):
             killed = "was killed by its supervisor (SIGKILL), because it didn't respond"
@@ -360,6 +393,13 @@ class Supervisor:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
+
+
+def _log_replacement(process: WorkerProcess, cause: Cause) -> None:
+    if cause.is_hung:
+        log.warning("%s %s. Replacing it.", process, cause.words)
+    else:
+        log.info("%s %s. Recycling it.", process, cause.words)
 
 
 def _count_replacement(cause: Cause) -> None:

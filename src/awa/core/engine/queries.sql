@@ -209,6 +209,12 @@ RETURNING started_at AS db_now,
                            ARRAY(SELECT jsonb_object_keys(queues)), id) IS NULL AS unnamed
 
 
+-- name: set_roles
+-- Records the roles of a runtime that has taken on another one.
+-- params: id, roles
+UPDATE awa.runtimes SET roles = %(roles)s::text[] WHERE id = %(id)s
+
+
 -- name: report_trouble
 -- Records what keeps a runtime from running jobs.
 -- params: id, and the fields of WorkerProblems

@@ -166,6 +166,11 @@ async def register(
     return db_now
 
 
+async def set_roles(conn: Connection, runtime_id: UUID, roles: Sequence[str]) -> None:
+    """Change the roles of a registered runtime."""
+    await run.count(conn, "engine/set_roles", {"id": runtime_id, "roles": sorted(roles)})
+
+
 @cache
 def installed_version() -> str:
     """Return the installed version, or "" for a source tree that isn't installed."""
