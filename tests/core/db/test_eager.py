@@ -28,7 +28,10 @@ async def test_large_result_arrives_whole_and_psycopg_uses_the_wrapper(client, m
         large_results, "has_input", lambda conn: asked.append(conn) or has_input(conn)
     )
     async with await connect_like(client.pool) as conn:
-        cursor = await conn.execute("SELECT repeat('x', n) FROM generate_series(9000, 9299) n")
+        cursor = await conn.execute(
+            "SELECT repeat('x', n) FROM generate_series(9000, 9299) n"
+            " WHERE n < 9299 OR pg_sleep(0.1) IS NOT NULL"  # or one read may get the whole result
+        )
         assert [len(text) for (text,) in await cursor.fetchall()] == list(range(9000, 9300))
         assert conn in asked
 
