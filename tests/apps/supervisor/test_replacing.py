@@ -155,7 +155,7 @@ async def test_job_limit_yields_to_long_jobs_but_the_memory_limit_does_not(
 async def test_job_limit_of_one_waits_at_three_old_processes(
     run: Run, client: awa.AsyncClient
 ) -> None:
-    policy = replace(QUICK, isolates_jobs=True)
+    policy = replace(QUICK, isolates_jobs=True, is_recycled=True)  # as the command does
     supervisor = await run(policy, "--max-jobs-per-process=1", "--queue=a=10")
     await client.insert_many([{}] * 7, kind="wait", queue="a")
 
