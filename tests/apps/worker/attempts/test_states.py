@@ -21,7 +21,9 @@ STEPS = {
 @pytest.mark.parametrize("first", STEPS)
 @pytest.mark.parametrize("second", STEPS)
 def test_attempt_never_leaves_a_final_state(first, second):
-    attempt = Attempt(SimpleNamespace(lane_seq=1, metadata=None), HeldAttempts(uuid4(), None, None, None), 0.0)
+    attempt = Attempt(
+        SimpleNamespace(lane_seq=1, metadata=None), HeldAttempts(uuid4(), None, None, None), 0.0
+    )
     STEPS[first](attempt)
     STEPS[second](attempt)
     assert attempt.state is (second if first is State.RUNNING else first)
