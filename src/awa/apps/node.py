@@ -119,7 +119,7 @@ class Node:
         run = kept_alive("maintenance", self._maintain)
         self._maintenance = asyncio.create_task(run, name="awa maintenance")
 
-    def add_maintenance(self) -> None:
+    def _add_maintenance(self) -> None:
         """Take on the role maintenance, without disturbing the worker."""
         self.roles |= {"maintenance"}
         self._roles_changed.set()

@@ -55,7 +55,7 @@ def replies(client: RunMethods) -> Mapping[str, Callable[..., Any]]:
         worker.is_replaced = True
 
     def add_maintenance() -> None:
-        loop.call_soon_threadsafe(node.add_maintenance)
+        loop.call_soon_threadsafe(node._add_maintenance)
 
     def stopping() -> None:
         for worker in workers().values():

@@ -103,10 +103,10 @@ class FleetNode:
             node.worker.stop_claiming()
         self._shared.may_claim.set()
 
-    def add_maintenance(self) -> None:
+    def _add_maintenance(self) -> None:
         """Take on the role maintenance, also in a database that responds later."""
         for node in self._nodes.values():
-            node.add_maintenance()
+            node._add_maintenance()
 
     def set_lifetime(self, lifetime: Lifetime) -> None:
         """Apply the limits of this process to the claims in all databases."""
