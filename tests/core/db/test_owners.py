@@ -1,4 +1,4 @@
-"""Whoever migrates, Awa's objects belong to the owner of its tables."""
+"""Awa's objects belong to the owner of its tables, whichever role migrates."""
 
 import asyncio
 import os

@@ -107,7 +107,7 @@ BEGIN
     FOR command IN
         -- A body in quotes looks up its names when it runs. A standard body (RETURN, BEGIN ATOMIC)
         -- was bound to pg_catalog when it was created, and can be inlined.
-        -- Whoever calls a function, compiling its plans (jit) takes longer than running them.
+        -- Compiling a function's plans (jit) takes longer than running them, for any caller.
         SELECT format('ALTER FUNCTION %s SET search_path = pg_catalog, pg_temp SET jit = off',
                       p.oid::regprocedure)
           FROM pg_proc p
