@@ -10,7 +10,7 @@ import pytest
 
 import awa
 from awa.batch.submitting.submit import submit
-from awa.monitoring.diagnosing import queue_findings
+from awa.monitoring.diagnosing import flood_findings, queue_findings
 from awa.monitoring.diagnosing.workflow_findings import about_workflows
 from awa.monitoring.findings import SEPARATE_MAX, report
 from awa.monitoring.notifying import messages
@@ -285,7 +285,7 @@ async def test_floods_and_observed_outages_are_notes(world, client):
 async def test_offered_rule_can_be_created_and_is_then_no_longer_offered(
     world, console, awa, monkeypatch, *, action, pages
 ):
-    monkeypatch.setattr(queue_findings, "FLOOD_WAIT_S", -1)
+    monkeypatch.setattr(flood_findings, "FLOOD_WAIT_S", -1)
     await fail(world, "my kind")
     await world.conn.execute(FAILURES.replace("'queue', 'default'", "'kind', 'my kind'"))
     await world.enqueue(100, "email", tags=["tenant:acme", "region:eu"])

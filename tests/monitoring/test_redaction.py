@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 import awa
-from awa.monitoring.diagnosing import queue_findings
+from awa.monitoring.diagnosing import flood_findings
 from awa.monitoring.diagnosing.diagnosis import examine
 from awa.monitoring.notifying.redaction import without_url_secrets
 from tests.monitoring.findings import DOWN
@@ -98,7 +98,7 @@ async def test_condition_of_a_rule_repeats_no_hidden_argument(leaders, mock, wor
 
 
 async def test_dominating_tag_repeats_no_hidden_argument(leaders, mock, world, monkeypatch):
-    monkeypatch.setattr(queue_findings, "FLOOD_WAIT_S", -1)
+    monkeypatch.setattr(flood_findings, "FLOOD_WAIT_S", -1)
     await world.conn.execute("""UPDATE awa.runtimes SET queues = '{"default": 1}'""")
     await world.enqueue(100, tags=["client:hunter2"], args_json='{"token": "hunter2"}')
     await world.enqueue(1, tags=["client:ada"])

@@ -18,6 +18,7 @@ from awa.core.units.formatting import format_span, quantity, total
 from awa.monitoring.diagnosing import (
     crash_findings,
     failure_findings,
+    flood_findings,
     halt_findings,
     interruption_findings,
     queue_findings,
@@ -165,7 +166,7 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
             *_blocked([row for row in responding if row["blocked_s"]]),
             *queue_findings.about_queues(facts, backlogs),
             *queue_findings.about_unknown_kinds(returned, facts["now"]),
-            *queue_findings.about_tags(facts["tags"], facts["rules"]),
+            *flood_findings.about_tags(facts["tags"], facts["rules"]),
             *about_operations(facts),
             *about_rules(facts["troubled_rules"]),
             *about_workflows(facts["workflows"], facts["leader"], facts["rules"]),

@@ -12,19 +12,13 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.query.searching.search_text import write
 from awa.core.units.formatting import format_span
-from awa.monitoring import offers
-from awa.monitoring.diagnosing import stall_findings
+from awa.monitoring.diagnosing import flood_findings, stall_findings
 from awa.monitoring.findings import NAMES_MAX, Finding, Severity, some
 from awa.rules import described_states
 from awa.toolkit.hints import RUN_WORKER
 
 # Workers often need some minutes for a burst of jobs.
 LONG_WAIT_S: Final = 10 * 60
-# The tags of a queue are sampled when its backlog is this old and this large.
-FLOOD_WAIT_S: Final = 30
-FLOOD_MIN_JOBS: Final = 100
-FLOOD_SHARE: Final = 0.5
-SAMPLED_MAX_QUEUES: Final = 3
 # A job of an unknown kind becomes due from time to time, and then waits for a slot like any other.
 # So a backlog that is this old is searched for such jobs.
 RETURNED_WAIT_S: Final = 2
@@ -113,7 +107,7 @@ async def sample_backlogs(conn: Connection, facts: Mapping[str, Any], backlogs: 
     """Return the facts that require reading the jobs of delayed queues and of rules."""
     return {
         "rule_values": await described_states(conn, facts["rule_values"]),
-        "tags": await _dominating_tags(conn, facts, backlogs),
+        "tags": await flood_findings.dominating_tags(conn, facts, backlogs),
         "returned": await _returned_in_backlogs(conn, facts["now"], backlogs),
     }
 
@@ -123,44 +117,6 @@ async def _returned_in_backlogs(conn: Connection, now: datetime, backlogs: Backl
     delayed = [name for name in oldest_first if backlogs[name].age_s(now) > RETURNED_WAIT_S]
     params = {"queues": delayed[:RETURNED_MAX_QUEUES], "max_rows": RETURNED_MAX_JOBS}
     return await run.rows(conn, "monitoring/returned_in_backlogs", params) if delayed else []
-
-
-async def _dominating_tags(
-    conn: Connection, facts: Mapping[str, Any], backlogs: Backlogs
-) -> list[Row]:
-    """Return the tags such as `tenant:acme` behind which the jobs of other tenants wait."""
-    flooded = [
-        name
-        for name, backlog in sorted(backlogs.items(), key=lambda item: -item[1].total.jobs)
-        if backlog.total.jobs - backlog.held.jobs - backlog.parked.jobs - backlog.turns
-        >= FLOOD_MIN_JOBS
-        and backlog.age_s(facts["now"]) > FLOOD_WAIT_S
-        and name in facts["runtimes"]["served"]
-        and name not in facts["paused"]
-    ]
-    return [
-        row | {"queue": queue, "age_s": backlogs[queue].age_s(facts["now"])}
-        for queue in flooded[:SAMPLED_MAX_QUEUES]
-        if (row := await queues.dominating_tag(conn, queue, FLOOD_SHARE))
-    ]
-
-
-def about_tags(tags: list[Row], rules: list[Row]) -> Iterator[Finding]:
-    """Report the tags that dominate a backlog, except in queues that have a fair rule."""
-    for row in tags:
-        if offer := offers.fair(rules, row["queue"], row["tag"]):
-            yield Finding(
-                "dominating_tag",
-                Severity.WARNING,
-                f"The tag {row['tag']} dominates queue {row['queue']}",
-                f"About {row['share']:.0%} of the waiting jobs have it, and other jobs wait behind "
-                f"them. The oldest has waited for {format_span(row['age_s'])}.",
-                "Add workers, or share the queue fairly.",
-                page="queues",
-                queues=(row["queue"],),
-                subject=row["queue"],
-                offer=offer,
-            )
 
 
 def _trends(facts: Mapping[str, Any], backlogs: Backlogs) -> str:
