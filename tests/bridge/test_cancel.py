@@ -39,6 +39,10 @@ class Program:
         connection = self.opened.connection
         return await self.call(self.client.cancel, job, connection=connection, **options)
 
+    async def cancel_key(self, key: str) -> awa.Job[Any]:
+        cancel = self.client.cancel_by_unique_key
+        return await self.call(cancel, key=key, connection=self.opened.connection)
+
     async def enqueue(self) -> awa.Job[Any]:
         insert = bridge.insert_job if isinstance(self.opened, Opened) else bridge.insert_job_sync
         return await self.call(insert, self.opened.connection, {}, kind="remind")
@@ -98,6 +102,22 @@ async def test_cancellations_are_committed_with_the_rows(
     assert {(job.state, job.errors[-1]["error"]) for job in cancelled} == {("cancelled", AWKWARD)}
     assert (await orders(world), await world.claim_ids()) == (1, [])
     await world.audit()
+
+
+@pytest.mark.sample(3)
+async def test_cancellation_by_key_is_part_of_the_transaction(
+    program: Program, client: awa.AsyncClient, world: World
+) -> None:
+    job = await client.insert({}, kind="remind", unique_opts={"key": AWKWARD})
+    assert (await program.cancel_key(AWKWARD)).id == job.id
+    with pytest.raises(awa.NotFound):
+        await program.cancel_key(AWKWARD)
+    with pytest.raises(awa.Conflict):
+        await program.cancel(job)
+    await program.execute("INSERT INTO orders VALUES ('tea')")
+    assert await world.states([job.id]) == ["available"]
+    await program.commit()
+    assert (await world.states([job.id]), await orders(world)) == (["cancelled"], 1)
 
 
 @pytest.mark.sample(1)

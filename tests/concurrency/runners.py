@@ -18,6 +18,7 @@ from tests.fixtures.engine import Connection
 from tests.fixtures.waiting import StagingFailed
 
 IN_A_CHUNK = "change.after_locks"
+AFTER_ENDED = "change.after_ended"
 STOPPED = """
     SELECT max(pid) FROM pg_locks
      WHERE NOT granted AND locktype = 'advisory' AND classid = 4714
@@ -104,7 +105,7 @@ class Leader:
 async def leading(stage: Stage, **limits: Any) -> AsyncIterator[Leader]:
     """Take the lease as a new leader; the previous one loses it."""
     separator = "&" if "?" in stage.url else "?"
-    places = f"{IN_A_CHUNK},erase.before_end,rerun.before_end,dedupe.after_locks"
+    places = f"{IN_A_CHUNK},{AFTER_ENDED},erase.before_end,rerun.before_end,dedupe.after_locks"
     settings = quote(f"-c awa.pause_points={places}")
     async with pool_of(f"{stage.url}{separator}options={settings}") as pool:
         conn = await stage.connect()

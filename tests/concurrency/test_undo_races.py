@@ -5,20 +5,24 @@ session that locks the operation's row first decides whether it can be undone: r
 nothing that an undo needs, and an operation that is being deleted can't be undone.
 """
 
+import asyncio
 from collections.abc import Sequence
 from typing import Any
 
 import pytest
 
+import awa
 from awa.batch.records import read as batch
 from awa.batch.running import retention
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import undo
 from awa.core.errors import Conflict, NotFound
+from awa.jobs import change
 from tests.batch.kit import Row
-from tests.concurrency.runners import Leader, leading
+from tests.concurrency.runners import AFTER_ENDED, Leader, leading
 from tests.concurrency.scenes import served_once
 from tests.concurrency.stage import Actor, Rewrite, Stage
+from tests.fixtures.waiting import eventually
 
 ELSEWHERE = "elsewhere"
 IN_LOCK = "purge.in_lock"
@@ -289,3 +293,48 @@ async def test_next_leader_continues_the_undo_of_a_leader_that_died(
         assert await ended(successor, begun) == {"processed": {"changed": 20}}
         assert sorted(await ada.claim_ids()) == jobs
     await stage.audit()
+
+
+async def cancelled_reminder(leader: Leader, client: awa.AsyncClient) -> tuple[int, Row]:
+    """Cancel a unique job with an operation, and list it for the undo."""
+    job = await client.insert({}, kind="remind", unique_opts={"key": "order"})
+    operation = await submit(leader.conn, "cancel", {"ids": [job.id]}, {})
+    await leader.to_end()
+    return job.id, await listed(leader, await leader.sums(operation))
+
+
+async def test_undo_waits_for_an_open_repeated_cancellation(stage: Stage) -> None:
+    shop, other = await stage.actors(2)
+    await other.conn.execute("SET lock_timeout = '1ms'")  # any wait is an error
+    async with leading(stage) as leader, awa.AsyncClient(stage.url) as client:
+        job, begun = await cancelled_reminder(leader, client)
+        async with shop.conn.transaction():
+            with pytest.raises(Conflict):
+                await client.cancel(job, connection=shop.conn)
+            async with other.conn.transaction(force_rollback=True):
+                with pytest.raises(NotFound):
+                    await client.cancel_by_unique_key(key="order", connection=other.conn)
+            await leader.runner.step()
+            assert (await leader.sums(begun))["pending"] == 1
+        assert await ended(leader, begun) == {"skipped": {"cancelled_again": 1}}
+
+
+@pytest.mark.parametrize("by_key", [False, True])
+async def test_cancellation_waits_for_the_undo_that_is_restoring_its_job(
+    stage: Stage, monkeypatch: pytest.MonkeyPatch, *, by_key: bool
+) -> None:
+    waits, restored = asyncio.Event(), asyncio.Event()
+
+    async def until_restored(*_: object) -> None:
+        waits.set()
+        await restored.wait()
+
+    monkeypatch.setattr(change, "wait_for_lock", until_restored)
+    async with leading(stage) as leader, awa.AsyncClient(stage.url) as client:
+        job, _ = await cancelled_reminder(leader, client)
+        async with leader.in_a_chunk(AFTER_ENDED):
+            call = client.cancel_by_unique_key(key="order") if by_key else client.cancel(job)
+            cancelling = asyncio.create_task(call)
+            await eventually(lambda: waits.is_set() or cancelling.done())
+        restored.set()
+        assert (await cancelling).id == job

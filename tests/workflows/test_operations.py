@@ -48,6 +48,44 @@ async def test_cancelling_misses_no_descendant_and_undo_restores_them(shop, monk
     assert after == before
 
 
+@pytest.mark.parametrize("selected", [{"kind": "careful"}, {"queues": ["default", "work"]}])
+async def test_child_that_was_cancelled_again_stays_cancelled_after_an_undo(shop, selected):
+    job = await shop.started(shop.careful)
+    operation = await shop.operate("cancel", selected)
+    await shop.lead()
+    with pytest.raises(awa.Conflict):
+        await shop.client.cancel((await shop.ids("charge"))[0])
+    assert "child" not in " ".join((await preview_undo(shop.conn, operation["id"]))["warnings"])
+    await shop.undo(operation)
+    assert await shop.result(job, now=later(hours=1)) == "refunded"
+
+
+@pytest.mark.parametrize("selected", [{"kind": "order"}, {"queues": ["default", "work"]}])
+async def test_workflow_that_was_cancelled_again_keeps_its_children_cancelled(shop, selected):
+    job = await shop.started(shop.order, 3)
+    operation = await shop.operate("cancel", selected)
+    await shop.lead()
+    with pytest.raises(awa.Conflict):
+        await shop.client.cancel(job)
+    expected = await preview_undo(shop.conn, operation["id"])
+    assert expected["total_matched"] == expected["skipped"]
+    assert (await shop.undo(operation))["processed"] == 0
+    await shop.lead()
+    assert await shop.states("charge") == {"cancelled": 3}
+    await shop.client.retry(job)
+    assert await shop.result(job) == PAID
+
+
+async def test_retry_of_a_workflow_starts_a_child_that_was_cancelled_again_before(shop):
+    job = await shop.started(shop.order, 3)
+    await shop.operate("cancel", {"ids": [job]})
+    await shop.lead()
+    with pytest.raises(awa.Conflict):
+        await shop.client.cancel((await shop.ids("charge"))[0])
+    await shop.client.retry(job)
+    assert await shop.result(job) == PAID
+
+
 async def test_retry_of_a_cancelled_workflow_retries_all_descendants(shop):
     job = await shop.started(shop.season, 3)
     await shop.client.cancel((await shop.ids("charge"))[0])

@@ -8,7 +8,7 @@ names the `actor` of a change, by default the database user.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager, nullcontext
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from datetime import datetime
 from time import monotonic
 from typing import Any, Final, TypeAlias, TypedDict, cast
@@ -44,6 +44,8 @@ from awa.core.units.formatting import quantity
 from awa.jobs.any_connection import naming_missing_role, read_job
 
 _NOT_OPTIONS: Final = ("args", "task_options")
+_CANCELLED: Final = RecordedChange("cancelled")
+_STAYS_CANCELLED: Final = "the call counts all the same, so no undo will restart the job"
 
 
 async def enqueue(
@@ -100,6 +102,7 @@ async def cancel_job(
 ) -> Job[Any]:
     """Cancel a job that waits, runs or halts its key. Raises NotFound, and Conflict for others.
 
+    A cancelled job raises Conflict too, but the call is recorded, so that no undo restarts the job.
     `still` is called after the job is locked, and can raise an error to prevent the change.
     """
     reason = check_reason(reason)
@@ -136,7 +139,7 @@ async def cancel_job(
         job = await _change(
             conn,
             job_id,
-            RecordedChange("cancelled"),
+            _CANCELLED,
             actor,
             waiting,
             sets={},
@@ -286,7 +289,10 @@ async def _change(
                 if await otherwise():
                     await record()
                     break
-        if obstacle not in ("locked", "claimed") or (obstacle == "claimed" and claimed is None):
+        if obstacle == "cancelled" and change == _CANCELLED:
+            if await engine.cancel_again(conn, [job_id], actor):
+                raise _already_cancelled(job_id)
+        elif obstacle not in ("locked", "claimed") or (obstacle == "claimed" and claimed is None):
             raise _conflict(await read_job(conn, job_id), change.encode())
         await wait_for_lock(conn, job_id, began_s)
     return await read_job(conn, job_id)
@@ -346,6 +352,30 @@ def _conflict(job: Job[Any], description: str) -> AwaError:
         hint="it waits for a callback; respond to the callback instead" if waits else None,
         details={"state": str(job.state)},
     )
+
+
+def _already_cancelled(job_id: int) -> Conflict:
+    return Conflict(
+        f"job {job_id} is cancelled and can't be cancelled",
+        hint=_STAYS_CANCELLED,
+        details={"state": "cancelled"},
+    )
+
+
+@asynccontextmanager
+async def committing_repeated_cancellation(
+    transaction: AbstractAsyncContextManager[Connection],
+) -> AsyncIterator[Connection]:
+    """Run a transaction that commits even if its block is refused because the job is cancelled."""
+    async with transaction as conn:
+        try:
+            yield conn
+            return
+        except Conflict as conflict:
+            if conflict.details.get("state") != "cancelled":
+                raise
+            refusal = conflict
+    raise refusal
 
 
 class _KeyTaken(Exception):
@@ -425,14 +455,23 @@ def _sentence(job_id: int, state: str, row: dict[str, Any]) -> str:
 async def cancel_by_unique_key(
     conn: Connection, key: NewJob, *, reason: str | None = None, warn: Warn | None = None
 ) -> Job[Any]:
-    """Cancel the job that holds the key. Raises NotFound, and Conflict if it has ended."""
+    """Cancel the job that holds the key. Raises NotFound, and Conflict if it has ended.
+
+    Cancelled jobs with this key are cancelled again, although they may have released it.
+    """
+    reason = check_reason(reason)
+    began_s = monotonic()
     while True:
-        job_id = await unique.holder(conn, key)
+        async with naming_missing_role(conn, "cancel jobs"):
+            job_id, cancelled = await unique.holder_and_cancelled(conn, key)
+            if cancelled and not await engine.cancel_again(conn, cancelled):
+                await wait_for_lock(conn, max(cancelled), began_s)
+                continue
         if job_id is None:
-            raise NotFound(
-                "no job holds this unique key",
-                hint="pass the same arguments, queue and unique options as in the insert",
-            )
+            hint = "pass the same arguments, queue and unique options as in the insert"
+            if cancelled:
+                hint = f"job {max(cancelled)} had it, and is cancelled; {_STAYS_CANCELLED}"
+            raise NotFound("no job holds this unique key", hint=hint)
 
         async def still(held_by: int = job_id) -> None:
             if await unique.holder(conn, key) != held_by:

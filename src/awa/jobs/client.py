@@ -15,7 +15,11 @@ from awa.core.errors import Conflict, NoDatabase
 from awa.core.job import Job, id_of
 from awa.core.options import JobOptions, UniqueOpts, check_options
 from awa.core.states import JobState
-from awa.core.tasks.draft_connections import using_draft_connection
+from awa.core.tasks.draft_connections import (
+    FOR_CANCELLATIONS,
+    using_draft_connection,
+    warn_of_unused,
+)
 from awa.core.tasks.task import Tasks
 from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_job_database
@@ -401,6 +405,9 @@ class JobMethods(ClientBase):
         `job.is_cancelled()`, and its result is ignored. You can also cancel a failed job that halts
         its sequential key, which lets the next job start.
 
+        If the job is cancelled already, the call raises `Conflict`. Once its transaction commits,
+        it still keeps the undo of a bulk cancellation from restarting the job.
+
         Args:
             job_id: The job, or its ID.
             reason: Why you make this change. The timeline shows this text.
@@ -427,7 +434,7 @@ class JobMethods(ClientBase):
 
     @asynccontextmanager
     async def _connection_for(
-        self, job: Job[Any] | int, connection: object
+        self, job: Job[Any] | int | None, connection: object
     ) -> AsyncIterator[psycopg.AsyncConnection[Any]]:
         """Use the argument `connection` for a call about a job, or else borrow a connection."""
         if connection is None:
@@ -460,12 +467,15 @@ class JobMethods(ClientBase):
         unique_opts: UniqueOpts | None = None,
         run_at: datetime | None = None,
         reason: str | None = None,
+        connection: object = None,
     ) -> Job[Any]:
         """Cancel the job that holds a unique key, without knowing its ID.
 
         Pass either the explicit `key`, or the arguments and options with which the job was
         enqueued. A fleet finds only jobs that were enqueued without a placement `key` or
-        `database`.
+        `database`, or else those in the database of `connection`.
+
+        As with `cancel`, no undo restarts a job with this key that is cancelled already.
 
         Args:
             args: The job's arguments.
@@ -476,6 +486,8 @@ class JobMethods(ClientBase):
                 uniqueness by kind and arguments.
             run_at: The job's due time, if it is unique `by_period`.
             reason: Why you make this change. The timeline shows this text.
+            connection: Cancel the job in this transaction, as with `cancel`. The connection of a
+                draft isn't used, because its role may not be allowed to cancel jobs.
 
         Returns:
             The cancelled job.
@@ -493,7 +505,12 @@ class JobMethods(ClientBase):
             "run_at": run_at,
         }
         unique_key = change.key_of(args, options, self.tasks, key=key)
-        async with (await self._home()).connection() as conn:
+        if connection is None:
+            borrowed = (await self._home()).connection()
+        else:
+            borrowed = self._connection_for(None, connection)
+        async with borrowed as conn:
+            warn_of_unused([args], FOR_CANCELLATIONS, used=conn, outlives="the cancellation")
             return await change.cancel_by_unique_key(conn, unique_key, reason=reason)
 
     @in_job_database()

@@ -347,7 +347,7 @@ def _action(path: str) -> Callable[[Change], None]:
             form = await read_form(request)
             number = job_number(job_id)
             try:
-                async with changing(request) as conn:
+                async with jobs.committing_repeated_cancellation(changing(request)) as conn:
                     notice = await change_job(request, conn, number, form)
             except (Conflict, ValidationError) as refusal:
                 status = 409 if isinstance(refusal, Conflict) else 422

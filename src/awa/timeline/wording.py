@@ -70,6 +70,7 @@ ACTIONS: Final = {
     "schedule.removed": "Removed the schedule {}",
     **{action: f"{verb} schedules" for action, verb in _MANY_SCHEDULES_VERBS.items()},
     "job.cancelled": "Cancelled the job {}",
+    "job.cancelled_again": "Cancelled the job {} again",
     "job.retried": "Retried the job {}",
     "job.moved": "Moved the job {}",
     "job.reprioritised": "Changed the priority of the job {}",

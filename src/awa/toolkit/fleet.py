@@ -103,7 +103,7 @@ class Members(Protocol):
     async def of_job(self, job: Job[Any] | int, database: str | None, *, waits: bool) -> Any: ...
 
     def expecting_job(
-        self, conn: Connection, job: Job[Any] | int
+        self, conn: Connection, job: Job[Any] | int | None
     ) -> AbstractAsyncContextManager[None]: ...
 
 

@@ -23,6 +23,15 @@ async def test_job_is_cancelled_in_the_transaction_of_its_database(two: TwoDatab
         assert (await fleet.get_job(job_id)).state == "cancelled"
 
 
+async def test_key_is_looked_up_in_the_database_of_the_connection(two: TwoDatabases) -> None:
+    async with awa.Fleet() as fleet:
+        for name in ("eu", "us"):
+            job = await fleet.insert({}, kind="remind", unique_opts={"key": "7"}, database=name)
+            async with fleet.transaction(database=name) as transaction:
+                cancelled = await fleet.cancel_by_unique_key(key="7", connection=transaction)
+            assert cancelled.id == job.id
+
+
 async def test_connection_to_another_database_is_refused(two: TwoDatabases) -> None:
     """Both databases have a job 1, from before they joined the fleet."""
     async with awa.Fleet() as fleet, await psycopg.AsyncConnection.connect(two.urls["eu"]) as conn:
@@ -42,3 +51,5 @@ async def test_coordinator_is_refused(two: TwoDatabases, empty_database_url: str
         await conn.execute(CITUS.format(0))
         with pytest.raises(awa.Conflict, match="coordinator"):
             await fleet.cancel(two.enqueue("us"), connection=conn)
+        with pytest.raises(awa.Conflict, match="coordinator"):
+            await fleet.cancel_by_unique_key(key="7", connection=conn)

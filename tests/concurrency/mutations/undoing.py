@@ -11,6 +11,11 @@ NOT_UNDONE = """
 
 MUTATIONS = (
     Mutation(
+        "a repeated cancellation locks its job until it commits",
+        (Rewrite("changing/cancel_again", " FOR KEY SHARE SKIP LOCKED", ""),),
+        races.test_undo_waits_for_an_open_repeated_cancellation,
+    ),
+    Mutation(
         "an undo restores a job only from the position where the operation left it",
         (Rewrite("batch/undo_changes", "WHEN p_seq = p_now_seq THEN", "WHEN p_seq > 0 THEN"),),
         races.test_undo_skips_a_job_that_was_moved_away_and_back,

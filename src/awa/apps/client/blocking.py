@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 else:
     bulk_methods = lazy.module("awa.batch.client.bulk.methods")
 
-_TAKE_CONNECTIONS: Final = ("cancel", "set_cron_job", "remove_cron_job")
+_TAKE_CONNECTIONS: Final = ("cancel", "cancel_by_unique_key", "set_cron_job", "remove_cron_job")
 
 
 def public_methods(kind: type[Any]) -> dict[str, Callable[..., Any]]:

@@ -122,20 +122,23 @@ class FleetMembers:
         return self[name] if waits else await self.responding(name)
 
     @asynccontextmanager
-    async def expecting_job(self, conn: Connection, job: Job[Any] | int) -> AsyncIterator[None]:
+    async def expecting_job(
+        self, conn: Connection, job: Job[Any] | int | None
+    ) -> AsyncIterator[None]:
         """Raise Conflict if a block about a job runs on a connection to the wrong database.
 
         The program may hold the last connection of a pool, so only a failure borrows another.
+        Without a `job`, any database that can have jobs is right.
         """
-        job_id = check_job_id(id_of(job))
         if await is_bare_coordinator(conn):
             raise Conflict(
-                f"the coordinator of Citus can't change job {job_id}, which is on another node",
+                "the coordinator of Citus can't change jobs, because they are on other nodes",
                 hint="use fleet.transaction(key=…), or leave out the connection",
             )
-        if self.stand_in is not None or len(self.clients) == 1:
+        if job is None or self.stand_in is not None or len(self.clients) == 1:
             yield
             return
+        job_id = check_job_id(id_of(job))
         node = nodes.node_of(job_id)
         try:
             # Before the databases joined the fleet, they drew the same ids.

@@ -244,7 +244,16 @@ FLOWS: Final[dict[str, Row]] = {
                 "This skips {jobs} that a workflow has started. Rerun that workflow instead.",
             ),
         ),
-        RESTORES: _CHILD_REFUSED,
+        RESTORES: (
+            *_CHILD_REFUSED,
+            Case(
+                "This skips {jobs} whose workflow was cancelled again.",
+                "$tie AND j.state = 'cancelled' AND awa.workflow_stays_cancelled(j.id)",
+                skips="workflow_cancelled",
+                is_checked_by_kind=True,
+                hint=TIES["child"].sql,
+            ),
+        ),
         EDITS: (
             Case(
                 _CHILDREN + "A workflow knows its steps by their old kind, so keep that in the "

@@ -86,6 +86,9 @@ SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind) AS kind, n.queue, n.stat
        coalesce(j.errors, d.errors, f.errors) AS errors,
        coalesce(
            CASE WHEN i.before ->> 'state' = 'running' THEN 'was_running'
+                WHEN f.state = 'cancelled' AND EXISTS (
+                     SELECT FROM awa.cancelled_again_since(i.job_id, i.before, i.lane_id,
+                                                           i.processed_at)) THEN 'cancelled_again'
                 WHEN f.job_id IS NOT NULL AND awa.is_as_ended(i.item, f.finalized_at) THEN NULL
                 WHEN j.id IS NULL AND d.job_id IS NULL THEN 'not_waiting'
                 WHEN back.is_wanted THEN NULL

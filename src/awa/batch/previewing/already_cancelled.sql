@@ -26,7 +26,9 @@ SELECT (operation).id, (operation).submitted_by, (operation).submitted_at, (oper
          JOIN cancelled job ON job.id = item.job_id
         -- An item is written after its job's row. An older item belongs to an earlier ending.
         WHERE item.state = 'processed' AND item.processed_at >= job.finalized_at
-          AND item.before ->> 'state' IN ('available', 'scheduled', 'retryable', 'waiting_external'))
+          AND item.before ->> 'state' IN ('available', 'scheduled', 'retryable', 'waiting_external')
+          AND NOT EXISTS (SELECT FROM awa.cancelled_again_since(
+                              item.job_id, item.before, item.lane_id, item.processed_at)))
 
 
 -- name: latest_cancellations

@@ -57,6 +57,8 @@ SELECT count(c.before) AS restored,
   JOIN awa.batch_operation_items i
     ON i.operation_id = %(id)s AND i.state = 'processed'
    AND i.job_id = c.workflow_id
+ WHERE NOT EXISTS (SELECT FROM awa.repeated_cancellations() again
+                    WHERE again.job_id = c.job_id AND again.at > c.finalized_at)
 
 
 -- name: descendants

@@ -86,6 +86,25 @@ BEGIN
                 WHEN workflow_state = 'failed' THEN awa.closed_step_of(step.workflow_id) END;
 END $$;
 
+-- Returns whether an ended child belongs to a workflow that no undo restores, because it or a
+-- workflow above it was cancelled again.
+-- index: finished_jobs, workflow_steps and job_changes primary keys
+CREATE OR REPLACE FUNCTION awa.workflow_stays_cancelled(p_id bigint) RETURNS boolean
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    workflow record;
+BEGIN
+    SELECT parent.job_id, parent.finalized_at INTO workflow
+      FROM awa.finished_jobs child
+      JOIN awa.workflow_steps step ON step.id = child.parent_step
+      JOIN awa.finished_jobs parent ON parent.job_id = step.workflow_id
+     WHERE child.job_id = p_id AND parent.state = 'cancelled';
+    IF NOT FOUND THEN RETURN false; END IF;
+    RETURN EXISTS (SELECT FROM awa.repeated_cancellations() again
+                    WHERE again.job_id = workflow.job_id AND again.at > workflow.finalized_at)
+        OR awa.workflow_stays_cancelled(workflow.job_id);
+END $$;
+
 -- Returns the tags of a job after the changes of awa.amend_jobs.
 CREATE OR REPLACE FUNCTION awa.changed_tags(p_tags text[], p_changes jsonb) RETURNS text[]
 LANGUAGE sql IMMUTABLE

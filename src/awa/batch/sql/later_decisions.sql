@@ -4,10 +4,11 @@
 --   operation                  later decision              reason of the skip
 --   retry, retry_from_dlq      a cancellation              cancelled_since
 --   move_queue, set_priority   another queue or priority   moved_away, which the item records as `moved`
+--   an undo that restarts      awa.cancel_again            cancelled_again
 --
 -- Another operation counts from its request, and not from the chunk that changed the job. So
 -- requests in a row keep their meaning, although the first is still running during the second.
--- An undo needs none of this, because it only restores jobs that haven't changed.
+-- An undo needs no more than its row, because it only restores jobs that haven't changed.
 
 -- Returns the time at which an operation took its position among other decisions.
 -- index: batch_operation_events (operation_id, id)
@@ -108,8 +109,25 @@ BEGIN
     SELECT latest.job_id
       FROM (SELECT DISTINCT ON (job_id) * FROM endings
              ORDER BY job_id, ended_at DESC, is_item DESC) latest
-     WHERE least(latest.ended_at, latest.decided_at) > p_since;
+     WHERE least(latest.ended_at, latest.decided_at) > p_since
+     UNION
+    SELECT again.job_id FROM awa.repeated_cancellations() again
+     WHERE again.job_id = ANY (p_ids) AND again.at > p_since
+       AND (SELECT state FROM awa.finished_jobs WHERE job_id = again.job_id) = 'cancelled';
 END $$;
+
+-- Returns a row if the undo of an item would restart a job that was cancelled again since. An undo
+-- and its preview both use it. It is inlined.
+-- index: job_changes primary key
+-- params: the job; `before`, the lane and the time of its item
+CREATE OR REPLACE FUNCTION awa.cancelled_again_since(p_id bigint, p_before jsonb, p_lane int,
+                                                     p_at timestamptz) RETURNS SETOF bigint
+LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT again.job_id FROM awa.repeated_cancellations() again
+     WHERE again.job_id = p_id AND again.at > p_at
+       -- An item without a lane has ended its job, unless the job had ended before.
+       AND p_lane IS NULL AND p_before ->> 'state' NOT IN ('failed', 'cancelled', 'running');
+END;
 
 -- Returns the failed workflows among the given jobs whose retry would restart a descendant that
 -- was cancelled after p_since.
@@ -236,5 +254,15 @@ BEGIN
     ELSIF awa.kind_is(operation.op_kind, 'only_moves') THEN
         RETURN QUERY
         SELECT id, 'moved_away' FROM awa.moved_since(p_ids, awa.requested_at(first), operation) id;
+    ELSIF operation.undo_of IS NOT NULL THEN
+        RETURN QUERY
+        SELECT DISTINCT item.job_id, 'cancelled_again'
+          FROM awa.batch_operation_items item,
+               awa.cancelled_again_since(item.job_id, item.before, item.lane_id, item.processed_at)
+         WHERE item.operation_id = operation.undo_of
+           AND item.job_id = ANY (ARRAY(SELECT again.job_id FROM awa.repeated_cancellations() again
+                                         WHERE again.job_id = ANY (p_ids)))
+           AND (SELECT job.state FROM awa.finished_jobs job WHERE job.job_id = item.job_id)
+               = 'cancelled';
     END IF;
 END $$;

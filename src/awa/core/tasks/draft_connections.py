@@ -27,6 +27,9 @@ FOR_INSERTS: Final = (
 FOR_SCHEDULES: Final = (
     "to store a schedule in a transaction, call client.set_cron_job(…, connection=conn)"
 )
+FOR_CANCELLATIONS: Final = (
+    "to cancel in a transaction, call client.cancel_by_unique_key(…, connection=conn)"
+)
 FOR_LATER_JOBS: Final = (
     "Awa inserts this job later, so remove the option, or enqueue the job now with "
     "task.options(connection=conn).enqueue(…)"
@@ -70,14 +73,17 @@ def insert_sync(request: InsertRequest, as_usual: Callable[[], T]) -> T:
         return as_usual()
 
 
-def warn_of_unused(jobs: Sequence[object], advice: str, *, used: object = None) -> None:
+def warn_of_unused(
+    jobs: Sequence[object], advice: str, *, used: object = None, outlives: str = "its job"
+) -> None:
     """Log one warning if a draft names another connection than the one that is `used`."""
     # A Python warning could be raised as an error, and then nothing would be inserted.
     for connection in _named_by(jobs):
         if connection is not None and not connection.is_same(used):
             log.warning(
-                "the connection of a draft of %s isn't used, so its job outlives a rollback; %s",
+                "the connection of a draft of %s isn't used, so %s outlives a rollback; %s",
                 connection.kind,
+                outlives,
                 advice,
             )
             return

@@ -190,7 +190,10 @@ async def get_job(request: Request, id: JobId, reveal: Reveal = False) -> Respon
 async def cancel_job(
     request: Request, id: JobId, body: Reason = NO_REASON, if_match: IfMatch = None
 ) -> Response:
-    """Cancel a waiting or running job. Returns 409 if it has ended."""
+    """Cancel a waiting or running job. Returns 409 if it has ended.
+
+    If it is cancelled already, the request still keeps an undo from restarting it.
+    """
     warnings: list[str] = []
     async with _editing(request, id, if_match) as conn:
         reason = with_actor(request, body.reason)
@@ -260,7 +263,7 @@ async def _editing(request: Request, id: str, if_match: str | None) -> AsyncIter
 
     Jobs that don't wait need no lock: every edit changes their state, so a second one conflicts.
     """
-    async with changing(request) as conn:
+    async with jobs_change.committing_repeated_cancellation(changing(request)) as conn:
         if if_match is not None:
             locked = await engine.lock_waiting(conn, [job_number(id)])
             job = await engine.get_job(conn, job_number(id))

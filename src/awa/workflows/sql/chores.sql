@@ -298,6 +298,9 @@ BEGIN
                       AND cancelled.job_id = child.id
                       -- Otherwise, the record is from an earlier cancellation.
                       AND cancelled.finalized_at = finished.finalized_at
+                      AND NOT EXISTS (SELECT FROM awa.repeated_cancellations() again
+                                       WHERE again.job_id = child.id
+                                         AND again.at > finished.finalized_at)
                       -- It can only wait for a callback that is still open.
                       AND (cancelled.before ->> 'callback_id' IS NULL OR EXISTS (
                            SELECT FROM awa.callbacks callback WHERE callback.resolution IS NULL

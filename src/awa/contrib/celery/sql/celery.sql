@@ -257,6 +257,7 @@ DECLARE
 BEGIN
     INSERT INTO awa.celery_revoked (key) SELECT DISTINCT unnest(p_keys) ORDER BY 1
     ON CONFLICT (key) DO UPDATE SET revoked_at = excluded.revoked_at;
+    PERFORM awa.cancel_again(ids, NULL);
     SELECT array_agg(k.job_id) AS ids, array_agg(k.lane_id) AS lanes, array_agg(k.lane_seq) AS seqs,
            array_agg(k.slot) AS slots INTO w FROM awa.lock_waiting(ids) k;
     IF w.ids IS NOT NULL THEN

@@ -12,16 +12,25 @@ from awa.core.tasks.prepare import NewJob
 
 async def holder(conn: Connection, job: NewJob) -> int | None:
     """Return the id of the job that holds the key which a job like this one would have."""
+    job_id: int | None = await run.value(conn, "awa.unique_holder", _key_params(job))
+    return job_id
+
+
+async def holder_and_cancelled(conn: Connection, job: NewJob) -> tuple[int | None, list[int]]:
+    """As `holder`, and also return the cancelled jobs that would take the key after an undo."""
+    ((job_id, cancelled),) = await run.tuples(conn, "awa.jobs_with_key", _key_params(job))
+    return job_id, list(cancelled)
+
+
+def _key_params(job: NewJob) -> dict[str, object]:
     options = job.options
-    params = {
+    return {
         "kind": options.get("kind"),
         "args": job.args_json.decode(),
         "queue": options["queue"],
         "unique_opts": json.dumps(options.get("unique_opts", {})).decode(),
         "run_at": options.get("run_at"),
     }
-    job_id: int | None = await run.value(conn, "awa.unique_holder", params)
-    return job_id
 
 
 async def holders(conn: Connection | Route, ids: Sequence[int]) -> dict[int, Row] | None:

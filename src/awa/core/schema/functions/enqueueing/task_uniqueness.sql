@@ -30,13 +30,13 @@ BEGIN
                         AND json_typeof(p_args) = 'object'), p_args);
 END $$;
 
--- Returns the encoded uniqueness options of a new job, based on its completed arguments.
--- index: task_keys and unique_keys primary keys
--- params: as awa.unique_recipe, and the job's queue
--- A job that was enqueued before its task was described has a key without the defaults. While it
--- holds that key, an equal call gets the same value, and is therefore its duplicate.
-CREATE OR REPLACE FUNCTION awa.new_recipe(p_kind text, p_args json, p_opts jsonb, p_at timestamptz,
-                                          p_queue text) RETURNS bytea
+-- Returns the encoded uniqueness options that an equal call can have got. The last are based on
+-- the completed arguments. The others are those of a job that was enqueued before its task was
+-- described, and lack the defaults.
+-- index: task_keys primary key
+-- params: as awa.unique_recipe
+CREATE OR REPLACE FUNCTION awa.possible_recipes(p_kind text, p_args json, p_opts jsonb,
+                                                p_at timestamptz) RETURNS bytea[]
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
     by_args constant jsonb := coalesce(p_opts -> 'by_args', to_jsonb(NOT p_opts ? 'key'));
@@ -45,12 +45,12 @@ DECLARE
     complete jsonb;
     shortest jsonb;
     earlier jsonb;
-    uniqueness bytea;
+    recipes bytea[];
 BEGIN
     IF by_args <> 'false' AND json_typeof(p_args) = 'object' THEN
         SELECT k.args_form INTO form FROM awa.task_keys k WHERE k.kind = p_kind;
     END IF;
-    IF form IS NULL THEN RETURN awa.unique_recipe(p_kind, p_args, p_opts, p_at); END IF;
+    IF form IS NULL THEN RETURN ARRAY[awa.unique_recipe(p_kind, p_args, p_opts, p_at)]; END IF;
     call_args := awa.unique_args(p_args, 'true');
     complete := awa.with_form(call_args, form);
     shortest := call_args - ARRAY(SELECT d.key FROM jsonb_each(form -> 'defaults') d
@@ -60,13 +60,28 @@ BEGIN
         IF by_args <> 'true' THEN
             CONTINUE WHEN NOT earlier ?& ARRAY(SELECT jsonb_array_elements_text(by_args));
         END IF;
-        uniqueness := awa.unique_recipe(p_kind, earlier::json, p_opts, p_at);
+        recipes := recipes || awa.unique_recipe(p_kind, earlier::json, p_opts, p_at);
+    END LOOP;
+    RETURN recipes || awa.unique_recipe(p_kind, complete::json, p_opts, p_at);
+END $$;
+
+-- Returns the encoded uniqueness options of a new job. While an equal call holds a key without the
+-- defaults, the new job gets the same value, and is therefore its duplicate.
+-- index: unique_keys primary key, and the index of awa.possible_recipes
+-- params: as awa.unique_recipe, and the job's queue
+CREATE OR REPLACE FUNCTION awa.new_recipe(p_kind text, p_args json, p_opts jsonb, p_at timestamptz,
+                                          p_queue text) RETURNS bytea
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
+DECLARE
+    recipes constant bytea[] := awa.possible_recipes(p_kind, p_args, p_opts, p_at);
+BEGIN
+    FOR n IN 1 .. cardinality(recipes) - 1 LOOP
         IF EXISTS (SELECT FROM awa.unique_keys k
-                    WHERE k.key = awa.held_key(uniqueness, p_queue)) THEN
-            RETURN uniqueness;
+                    WHERE k.key = awa.held_key(recipes[n], p_queue)) THEN
+            RETURN recipes[n];
         END IF;
     END LOOP;
-    RETURN awa.unique_recipe(p_kind, complete::json, p_opts, p_at);
+    RETURN recipes[cardinality(recipes)];
 END $$;
 
 -- Returns what workers have published for new jobs of these kinds. A producer's role may call it.

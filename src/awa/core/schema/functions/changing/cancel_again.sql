@@ -1,0 +1,74 @@
+-- Cancelling a cancelled job changes nothing about the job, but it is a decision: neither the undo
+-- of the first cancellation nor a retry that was requested earlier may start the job. The job's
+-- history records it.
+
+-- Returns when cancelled jobs were cancelled again. It is inlined.
+-- index: job_changes primary key
+CREATE OR REPLACE FUNCTION awa.repeated_cancellations()
+RETURNS TABLE (job_id bigint, at timestamptz)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT entry.job_id, entry.at FROM awa.job_changes entry
+     WHERE split_part(entry.change, ' ', 1) = 'confirmed';
+END;
+
+-- Records that cancelled jobs were cancelled again. Returns those of the jobs that aren't cancelled
+-- any more, or that another transaction is about to change.
+-- index: finished_jobs and job_changes primary keys, the partial index of active operations
+-- bound: the given jobs, and their history
+-- params: the jobs, and the actor (null: awa.actor)
+-- Until the caller commits, the lock keeps operations from the jobs, but not other callers.
+CREATE OR REPLACE FUNCTION awa.cancel_again(p_ids bigint[], p_actor text) RETURNS bigint[]
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
+DECLARE
+    locked bigint[];
+    last_retry_at timestamptz;
+BEGIN
+    PERFORM awa.require_read_committed();
+    locked := ARRAY(SELECT job.job_id FROM awa.finished_jobs job
+                     WHERE job.job_id = ANY (p_ids) AND nullif(job.state, 'cancelled') IS NULL
+                     ORDER BY job.job_id FOR KEY SHARE SKIP LOCKED);
+    SELECT max(operation.submitted_at) INTO last_retry_at
+      FROM awa.batch_operations operation
+     WHERE operation.state IN ('pending', 'scanning', 'running', 'paused', 'cancelling')
+       AND awa.kind_is(operation.op_kind, 'revives');
+    -- Programs repeat their calls. An entry is only needed if an operation could start the job.
+    PERFORM awa.add_job_change(job.job_id, 'confirmed as cancelled', p_actor, '{}')
+       FROM awa.finished_jobs job
+      WHERE job.job_id = ANY (locked)
+        AND NOT EXISTS (SELECT FROM awa.job_changes entry
+                         WHERE entry.job_id = job.job_id
+                           AND entry.at > greatest(job.finalized_at, last_retry_at)
+                           AND split_part(entry.change, ' ', 1) IN ('cancelled', 'confirmed'));
+    RETURN ARRAY(SELECT unnest(p_ids) EXCEPT SELECT unnest(locked));
+END $$;
+
+-- Returns the job that holds a unique key, and the cancelled jobs that would take it if they were
+-- restored. One snapshot shows both, so a job that an operation cancels or restores is in either.
+-- index: unique_keys primary key, finished_jobs_cancelled_keys
+-- bound: the cancelled jobs with this key
+-- params: as awa.unique_holder
+CREATE OR REPLACE FUNCTION awa.jobs_with_key(
+    p_kind text, p_args json, p_queue text, p_unique_opts jsonb, p_run_at timestamptz)
+RETURNS TABLE (holder bigint, cancelled bigint[])
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
+DECLARE
+    recipes bytea[];
+BEGIN
+    PERFORM awa.check_unique_opts(p_unique_opts);
+    recipes := awa.possible_recipes(p_kind, p_args, p_unique_opts,
+                                    coalesce(p_run_at, clock_timestamp()));
+    RETURN QUERY
+    SELECT (SELECT held.job_id
+              FROM unnest(recipes) WITH ORDINALITY given(recipe, place)
+              JOIN awa.unique_keys held ON held.key = awa.held_key(given.recipe, p_queue)
+             ORDER BY given.place LIMIT 1),
+           ARRAY(SELECT job.job_id
+                   FROM unnest(recipes) given(recipe)
+                  CROSS JOIN LATERAL (
+                        SELECT * FROM awa.finished_jobs ended
+                         WHERE ended.state = 'cancelled' AND ended.unique_key IS NOT NULL
+                           AND substr(ended.unique_key, 3, 32) = substr(given.recipe, 3, 32)
+                        OFFSET 0) job
+                  WHERE awa.held_key(job.unique_key, job.queue)
+                        = awa.held_key(given.recipe, p_queue));
+END $$;
