@@ -51,7 +51,7 @@ async def entries(conn, job_id):
     "way", ["id", "key", "HTTP", "console", "command", "command by key", "transaction"]
 )
 async def test_undo_and_its_preview_skip_the_job(
-    client, conn, runner, shop, api, console, command, way
+    client, conn, runner, shop, way, *, api, console, command
 ):
     before = await client.get_job(shop.paid)
     match way:

@@ -372,7 +372,7 @@ async def committing_repeated_cancellation(
             yield conn
             return
         except Conflict as conflict:
-            if conflict.details.get("state") != "cancelled":
+            if conflict.details != {"state": "cancelled"}:
                 raise
             refusal = conflict
     raise refusal

@@ -1,6 +1,6 @@
 """Name the operations whose undo would restart jobs that a cancellation finds already cancelled.
 
-A second cancellation leaves no trace on such a job, so the undo of the first doesn't know of it.
+A second bulk cancellation leaves no trace on such a job, so the first one's undo can't know of it.
 """
 
 from collections.abc import Iterable, Mapping

@@ -80,7 +80,7 @@ async def preview_part(
     if rule is None:
         part = await _with_other_states(conn, part, ineligible)
     if rule is None and among is None:
-        cancelled_by = await already_cancelled.for_preview(conn, spec, selection.filter)
+        cancelled_by = await already_cancelled.for_preview(conn, spec, operation.filter)
         part = replace(part, cancelled_by=cancelled_by)
     if selection.unmatched is not None:
         part = part.having(unmatched=selection.unmatched)
