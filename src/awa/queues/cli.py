@@ -14,6 +14,7 @@ from awa.core.units.formatting import format_span, limit_words, outlook_words, q
 from awa.core.units.formatting import rate as jobs_per_s
 from awa.core.units.rates import read_rate
 from awa.queues import fleet, service
+from awa.queues.unused import unused_queues
 from awa.toolkit.cli.flags import Yes
 from awa.toolkit.cli.output import Column, Output, confirm, short_time
 from awa.toolkit.cli.search import complete_queue
@@ -59,6 +60,7 @@ _GROUPS: Final = {
     "Started": {"running": "running", "waiting_external": "waiting for a callback"},
     "Ended and still stored": {name: name for name in ("completed", "failed", "cancelled")},
 }
+FOLDED_MAX_NAMES: Final = 3
 _ALWAYS_SHOWN: Final = frozenset({"queue", "available", "running"})
 
 
@@ -121,14 +123,19 @@ def _sentences(row: Mapping[str, Any], now: Mapping[str, Any]) -> Iterator[str]:
 
 
 async def _list(session: Session) -> None:
+    unused = set() if session.out.as_json else await unused_queues(session.databases)
     for out, rows in await session.parts(service.stats):
-        lines = rows if out.as_json else [_line(row) for row in rows]
+        folded = [row["queue"] for row in rows if row["queue"] in unused and not _has_jobs(row)]
+        lines = rows if out.as_json else [_line(row) for row in rows if row["queue"] not in folded]
         columns = list(_COLUMNS)
         if out.is_terminal and out.database is None:
             columns = [
                 c for c in columns if c.key in _ALWAYS_SHOWN or any(dict(r)[c.key] for r in lines)
             ]
-        out.listing(lines, columns, empty="There are no queues yet.")
+        if lines or not folded:
+            out.listing(lines, columns, empty="There are no queues yet.")
+        if folded:
+            out.say(_folded_line(folded))
     if session.out.as_json:
         return
     for out, holding in await session.parts(fleet.holding_rules):
@@ -261,6 +268,17 @@ def _line(row: Mapping[str, Any]) -> dict[str, Any]:
         "limits": _short_limits(row),
         "paused": f"paused{by}{reason}" if row["paused"] else "",
     }
+
+
+def _has_jobs(row: Mapping[str, Any]) -> bool:
+    return any(row[state] for states in _GROUPS.values() for state in states)
+
+
+def _folded_line(names: Sequence[str]) -> str:
+    named = ", ".join(names[:FOLDED_MAX_NAMES])
+    if len(names) > FOLDED_MAX_NAMES:
+        named += ", … (--json lists all)"
+    return f"{quantity(len(names), 'queue')} without jobs, settings or workers: {named}"
 
 
 def _short_limits(row: Mapping[str, Any]) -> str:

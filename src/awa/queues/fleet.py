@@ -1,5 +1,6 @@
 """Read queues in one database, or in all databases of a fleet."""
 
+from collections.abc import Collection
 from typing import Any, Final
 
 from awa import rules
@@ -15,11 +16,17 @@ _RATES: Final = ("rate_in_per_s", "rate_out_per_s", "failed_per_s")
 
 
 async def page(
-    target: Target, *, limit: int, cursor: str | None = None, search: str | None = None
+    target: Target,
+    *,
+    limit: int,
+    cursor: str | None = None,
+    search: str | None = None,
+    without: Collection[str] = (),
 ) -> tuple[list[read.Queue], str | None]:
     """Return queues by name, as `read.page` does. A fleet's rows are totals."""
     # The databases of a fleet may have different collations.
-    options: Row = {"cursor": cursor, "search": search, "bytewise": is_fleet(target)}
+    options: Row = {"cursor": cursor, "search": search, "without": without}
+    options["bytewise"] = is_fleet(target)
     pages = await gather(target, lambda _, conn: read.page(conn, limit=limit, **options))
     one_page = merge.page(BY_NAME, "queue", rows=merge.rows_by("queue", _total))
     return pages.check().merged(lambda parts: one_page(parts, limit))

@@ -23,6 +23,7 @@ from awa.queues import fleet, read, service
 from awa.queues.api import drain as drain_queue
 from awa.queues.composition import composition
 from awa.queues.service import queue_limits
+from awa.queues.unused import unused_queues
 from awa.toolkit.console import failures
 from awa.toolkit.console.context import database_url, operation_url, queue_url
 from awa.toolkit.console.history_card import history_card
@@ -187,7 +188,8 @@ def _return_to_page(request: Request, name: str, notice: str) -> Response:
     query = request.query_params
     if not (served(request).members or "back" in query):
         return go_to(request, queue_url(request, name), notice=notice)
-    view = urlencode({key: query[key] for key in ("search", "sort", "cursor") if key in query})
+    kept = ("search", "sort", "cursor", "unused")
+    view = urlencode({key: query[key] for key in kept if key in query})
     database = None if query.get("back") == "fleet" else served(request).name
     path = f"/queues?{view}" if view else "/queues"
     return go_to(request, database_url(request, database, path), notice=notice)
@@ -255,11 +257,15 @@ async def _page(
 
 @router.get("/queues")
 @needs(Right.READ)
-async def queues_page(request: Request, search: str = "", cursor: str | None = None) -> Response:
-    """Show the list. `search` is a part of the name."""
+async def queues_page(
+    request: Request, search: str = "", cursor: str | None = None, unused: str = ""
+) -> Response:
+    """Show the list. `search` is a part of the name. Unused queues are folded unless asked for."""
     search = search.strip()
+    target = target_of(request)
+    folded = set() if search or unused else await unused_queues(target)
     rows, next_cursor = await fleet.page(
-        target_of(request), limit=page_rows(request), cursor=cursor, search=search or None
+        target, limit=page_rows(request), cursor=cursor, search=search or None, without=folded
     )
     return render(
         request,
@@ -268,4 +274,6 @@ async def queues_page(request: Request, search: str = "", cursor: str | None = N
         next_cursor=next_cursor,
         cursor=cursor,
         search_text=search,
+        unused=unused or None,
+        folded=len(folded),
     )

@@ -86,7 +86,8 @@ SELECT q.queue, d.looked AS deferred_looked, d.scheduled, d.retryable, d.waiting
 -- index: queue_meta primary key, lanes (queue, …), deferred_jobs (queue, job_id)
 -- bound: one probe per existing queue; returns max_rows
 -- params: after (a name, null: from the first), search (part of the name in lower case, null: any),
---         names (null: any), max_rows, bytewise (the same order in all databases of a fleet)
+--         names (null: any), without (names), max_rows, bytewise (the same order in all databases
+--         of a fleet)
 WITH RECURSIVE deferred(queue) AS (
     SELECT min(d.queue) FROM awa.deferred_jobs d
     UNION ALL
@@ -104,6 +105,7 @@ SELECT n.queue, coalesce(m.paused, false) AS paused, m.paused_by, m.paused_at, m
  WHERE (%(after)s::text IS NULL
         OR CASE WHEN %(bytewise)s THEN n.queue COLLATE "C" > %(after)s ELSE n.queue > %(after)s END)
    AND (%(names)b::text[] IS NULL OR n.queue = ANY (%(names)b::text[]))
+   AND n.queue NOT IN (SELECT unnest(%(without)b::text[]))
    AND (%(search)s::text IS NULL OR strpos(lower(n.queue), %(search)s) > 0)
  ORDER BY CASE WHEN %(bytewise)s THEN n.queue END COLLATE "C", n.queue
  LIMIT %(max_rows)s

@@ -4,7 +4,7 @@ All waiting jobs are counted together. If there are too many, their numbers are 
 sample. Rates come from the statistics.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Final, TypedDict, cast
@@ -84,6 +84,7 @@ async def page(
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
     search: str | None = None,
+    without: Collection[str] = (),
     bytewise: bool = False,
 ) -> tuple[list[Queue], str | None]:
     """Return queues by name, and the cursor of the next page. `search` is a part of the name, in
@@ -91,8 +92,9 @@ async def page(
     """
     check_page(limit)
     async with bounded(conn, "listing queues", "use a smaller limit"):
+        after = BY_NAME.decode(cursor)
         names = await _names(
-            conn, limit + 1, after=BY_NAME.decode(cursor), search=search, bytewise=bytewise
+            conn, limit + 1, after=after, search=search, without=without, bytewise=bytewise
         )
         rows, following = BY_NAME.page(names, limit, lambda row: row["queue"])
         return await _filled(conn, rows), following
@@ -245,6 +247,7 @@ async def _names(
     search: str | None = None,
     bytewise: bool = False,
     names: Sequence[str] | None = None,
+    without: Collection[str] = (),
 ) -> list[QueueSettings]:
     name_part = (search or "").strip().lower()[:SEARCH_MAX_CHARS].replace("\x00", "")
     params = {
@@ -252,6 +255,7 @@ async def _names(
         "bytewise": bytewise,
         "search": name_part or None,
         "names": None if names is None else list(names),
+        "without": list(without),
         "max_rows": max_rows,
     }
     return cast("list[QueueSettings]", await run.rows(conn, "queues/queue_names", params))
