@@ -2,7 +2,11 @@
 
 from collections import Counter
 
-from awa.rules import holding, service
+import pytest
+
+from awa.core.db.reading import run_query
+from awa.monitoring.diagnosing.rule_findings import about_values
+from awa.rules import described_states, holding, service, states_query
 from tests.rules.kit import (
     attempt,
     create,
@@ -176,10 +180,41 @@ async def test_tenant_is_calm_again_after_its_flood(world):
     assert await states(world) == {"a": "noisy"}
     await world.finish(await take(world))
     await later(world, 11)
-    assert [(one["action"], one["details"]["value"]) for one in await story(world)] == [
-        ("rule.flood_began", "a"),
-        ("rule.flood_ended", "a"),
-    ]
+    assert await floods(world) == [("rule.flood_began", "a"), ("rule.flood_ended", "a")]
+
+
+async def states_of(world):
+    return await described_states(world.conn, await run_query(world.conn, states_query()))
+
+
+async def floods(world):
+    return [(one["action"], one["details"]["value"]) for one in await story(world)]
+
+
+@pytest.mark.parametrize("observe", [False, True])
+async def test_tenants_behind_a_flood_take_turns_but_are_no_floods(world, observe):
+    await world.enqueue(3_000, **tenant("a"))
+    for name, jobs in ("b", 30), ("c", 150), ("d", 300):
+        await world.enqueue(jobs, **tenant(name))
+    rule = await fair(world, observe=observe)
+    await later(world, 6)
+    assert await floods(world) == [("rule.flood_began", "a")]
+    shown = await get(world, rule)
+    is_beside = {one["value"]: one["is_beside_flood"] for one in shown["values"]}
+    assert is_beside == {"a": False, "c": True, "d": True}
+    assert [finding.title[-8:] for finding in about_values(await states_of(world))] == ["tenant=a"]
+    await service.end(on(world.conn), rule)
+    assert await floods(world) == [("rule.flood_began", "a"), ("rule.flood_ended", "a")]
+
+
+async def test_tenant_that_takes_turns_becomes_a_flood_when_its_backlog_grows(world):
+    await world.enqueue(1_500, **tenant("a"))
+    await world.enqueue(200, **tenant("b"))
+    await fair(world)
+    assert await floods(world) == [("rule.flood_began", "a")]
+    await world.enqueue(600, **tenant("b"))
+    await later(world, 6)
+    assert await floods(world) == [("rule.flood_began", "a"), ("rule.flood_began", "b")]
 
 
 async def test_observing_rule_reports_a_flood_and_holds_nothing(world):

@@ -79,7 +79,8 @@ def facts(row: StoredRule) -> dict[str, Any]:
 
 def _value(value: Row) -> str:
     where = f" in {value['database']}" if "database" in value else ""
-    state = f"{value['state']} since {short_time(value['since'])}"
+    name = "taking turns" if value["is_beside_flood"] else value["state"]
+    state = f"{name} since {short_time(value['since'])}"
     error = value["error_kind"] and f"; {value['error_kind']} in job {value['failed_job_id']}"
     return f"{value['subject']}{where}: {state}, {quantity(value['held'])} held{error or ''}"
 

@@ -45,21 +45,25 @@ _EFFECTS: Final = {
         "other jobs start before the jobs of {}",
         "other jobs would start before the jobs of {}",
     ),
+    "beside_flood": (
+        "the jobs of {} take turns with a flood",
+        "the jobs of {} would take turns with a flood",
+    ),
     "rule.limit_exceeded": ("", "it would hold jobs of {}"),
 }
 _LOSSES: Final = ("expired", "cancelled", "deleted")
+
+
+def is_per(text: str) -> bool:
+    """Return whether a text has the form of a `per`."""
+    return len(text) <= PER_MAX_CHARS and text.isprintable() and bool(_PER.fullmatch(text))
 
 
 def check_per(
     per: object, *, field: str = "per", examples: str = PER_EXAMPLES, hint: str | None = None
 ) -> str:
     """Check the value by which jobs are split. Raises ValidationError."""
-    if not (
-        isinstance(per, str)
-        and len(per) <= PER_MAX_CHARS
-        and per.isprintable()
-        and _PER.fullmatch(per)
-    ):
+    if not (isinstance(per, str) and is_per(per)):
         raise invalid_field(field, f"expected {examples}, got {str(per)[:100]!r}", hint=hint)
     source, _, path = per.partition(":")
     if is_internal(source, path):

@@ -53,6 +53,8 @@ def about_values(states: list[Row]) -> Iterator[Finding]:
 
 def _codes(state: Row) -> tuple[str, ...]:
     """Return a state's finding codes. An overdue breaker is still open, so it has both codes."""
+    if state["is_beside_flood"]:
+        return ()
     if state["observe"]:
         return ("rule_observes",)
     if state["action"] == "fair":

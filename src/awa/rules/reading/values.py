@@ -50,7 +50,8 @@ def _described(row: Row) -> Row:
     spec = row.pop("spec")
     filter = row.pop("filter")
     subject = subject_of(spec, filter, row["value"])
-    words = effect_words(_EVENTS[row["state"]], spec, subject)
+    effect = "beside_flood" if row["is_beside_flood"] else _EVENTS[row["state"]]
+    words = effect_words(effect, spec, subject)
     error = row["error_kind"] and f" Last error: {row['error_kind']} in job {row['failed_job_id']}."
     return row | {"subject": subject, "words": f"{words[0].upper()}{words[1:]}.{error or ''}"}
 

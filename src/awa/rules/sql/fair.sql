@@ -96,9 +96,64 @@ BEGIN
      GROUP BY 1;
 END $$;
 
+-- Marks the values in force that are floods: they have at least a quarter of the largest backlog in
+-- their queue. The others take turns too, or they would delay the smallest tenants, but they have
+-- only piled up behind a flood. Such a value is judged again only once its backlog has doubled.
+-- index: the indexes of awa.lane_windows and awa.rule_verdicts, deferred_jobs_held_by_value
+-- bound: sample_rows, and held_max jobs of each value in force
+-- The sample of awa.noisy_values won't do, because it makes the ends of a lane look large.
+CREATE OR REPLACE FUNCTION awa.mark_floods(p_rule awa.rules) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    share constant float8 := 0.25;
+    sample_rows constant int := 1000;
+    held_max constant int := 20000;
+BEGIN
+    IF NOT EXISTS (SELECT FROM awa.rule_values tracked
+                    WHERE tracked.rule_id = p_rule.id AND NOT tracked.is_flood) THEN
+        RETURN;
+    END IF;
+    WITH jobs AS (
+        SELECT lane.queue, matched.value_key, part.weight
+          FROM awa.lane_windows(ARRAY(
+                   SELECT lane.lane_id FROM awa.lanes lane
+                    WHERE p_rule.queues IS NULL OR lane.queue = ANY (p_rule.queues)),
+                   sample_rows) sample
+          JOIN awa.lanes lane ON lane.lane_id = sample.lane
+         CROSS JOIN LATERAL (SELECT span.weight, range_agg(span.seqs) AS seqs
+                               FROM unnest(sample.windows, sample.weights) span(seqs, weight)
+                              GROUP BY span.weight) part
+         CROSS JOIN awa.rule_verdicts(sample.lane, part.seqs - coalesce(sample.dead, '{}'), NULL,
+                                      ARRAY[p_rule.id]) matched
+         WHERE matched.verdict
+        UNION ALL
+        SELECT held.queue, tracked.value_key, 1
+          FROM awa.rule_values tracked CROSS JOIN LATERAL (
+               SELECT held.queue FROM awa.held_by_value held
+                WHERE held.rule_id = p_rule.id AND held.value_key = tracked.value_key
+                ORDER BY held.queue, held.priority, held.run_at, held.job_id LIMIT held_max) held
+         WHERE tracked.rule_id = p_rule.id
+    ), by_queue AS (
+        SELECT jobs.value_key, sum(jobs.weight) AS jobs,
+               max(sum(jobs.weight)) OVER (PARTITION BY jobs.queue) AS largest
+          FROM jobs GROUP BY jobs.queue, jobs.value_key
+    ), backlogs AS (
+        SELECT by_queue.value_key, sum(by_queue.jobs) AS jobs,
+               bool_or(by_queue.jobs >= share * by_queue.largest) AS is_large
+          FROM by_queue GROUP BY by_queue.value_key
+    )
+    UPDATE awa.rule_values tracked
+       SET is_flood = backlogs.is_large,
+           first_backlog = coalesce(tracked.first_backlog, backlogs.jobs)
+      FROM backlogs
+     WHERE tracked.rule_id = p_rule.id AND tracked.value_key = backlogs.value_key
+       AND NOT tracked.is_flood
+       AND (tracked.first_backlog IS NULL OR backlogs.jobs >= 2 * tracked.first_backlog);
+END $$;
+
 -- Puts a fair rule in force for the noisy values, and returns whether there is a new one. A value
 -- is calm again when it has had no backlog for some seconds.
--- bound: the bound of awa.noisy_values; at most 100 values are in force
+-- bound: the bounds of awa.noisy_values and awa.mark_floods; at most 100 values are in force
 -- A new value starts with the lowest running time among the other values. Starting at zero would
 -- favour it until it had caught up.
 CREATE OR REPLACE FUNCTION awa.watch_fairness(p_rule awa.rules) RETURNS boolean
@@ -109,6 +164,8 @@ DECLARE
     calm constant interval := '10 seconds';
     now_ constant timestamptz := clock_timestamp();
     noisy record;
+    is_renewed boolean;
+    has_new boolean;
 BEGIN
     SELECT array_agg(flood.value_key) AS keys, array_agg(flood.value) AS texts INTO noisy
       FROM awa.noisy_values(p_rule.id, p_rule.queues) flood;
@@ -117,11 +174,12 @@ BEGIN
        AND tracked.due_at NOT BETWEEN now_ + calm / 2 AND now_ + calm
        AND (tracked.value_key = ANY (noisy.keys)
             OR awa.count_held(p_rule.id, tracked.value_key, backlog_min) = backlog_min);
+    is_renewed := FOUND;
     DELETE FROM awa.rule_values tracked
      WHERE tracked.rule_id = p_rule.id AND tracked.due_at < now_
        AND awa.count_held(p_rule.id, tracked.value_key, 1) = 0;
-    INSERT INTO awa.rule_values (rule_id, value_key, value, state, due_at, used_s)
-    SELECT p_rule.id, flood.key, left(flood.value, 200), 'noisy', now_ + calm,
+    INSERT INTO awa.rule_values (rule_id, value_key, value, state, is_flood, due_at, used_s)
+    SELECT p_rule.id, flood.key, left(flood.value, 200), 'noisy', false, now_ + calm,
            (SELECT coalesce(min(tracked.used_s), 0) FROM awa.rule_values tracked
              WHERE tracked.rule_id = p_rule.id)
       FROM unnest(noisy.keys, noisy.texts) flood(key, value)
@@ -129,9 +187,10 @@ BEGIN
                         WHERE tracked.rule_id = p_rule.id AND tracked.value_key = flood.key)
      LIMIT greatest(0, values_max - (SELECT count(*) FROM awa.rule_values tracked
                                       WHERE tracked.rule_id = p_rule.id));
-    IF NOT FOUND THEN RETURN false; END IF;
-    PERFORM awa.count_running_under(p_rule.id);
-    RETURN true;
+    has_new := FOUND;
+    IF has_new OR is_renewed THEN PERFORM awa.mark_floods(p_rule); END IF;
+    IF has_new THEN PERFORM awa.count_running_under(p_rule.id); END IF;
+    RETURN has_new;
 END $$;
 
 -- Gives the free slots of a claim to held jobs, and returns whether it has released any. Each slot

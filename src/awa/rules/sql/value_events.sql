@@ -76,13 +76,15 @@ DECLARE
         WHEN new.state = 'open' THEN CASE tg_op WHEN 'INSERT' THEN 'opened' ELSE 'reopened' END
         WHEN new.state IS NOT NULL AND new.state NOT IN ('noisy', 'limited') THEN new.state
         WHEN awa.is_tripped(old.state) THEN 'closed'
-        WHEN value.state = 'noisy' THEN CASE tg_op WHEN 'INSERT' THEN 'flood_began'
-                                                   ELSE 'flood_ended' END
+        WHEN value.state = 'noisy' AND value.is_flood
+        THEN CASE tg_op WHEN 'DELETE' THEN 'flood_ended' ELSE 'flood_began' END
         WHEN value.state = 'limited' THEN CASE tg_op WHEN 'INSERT' THEN 'limit_exceeded'
                                                      ELSE 'limit_kept' END END;
     details jsonb := jsonb_build_object('value', value.value, 'opened_at', value.opened_at);
 BEGIN
-    IF happened IS NULL OR new.state = old.state THEN RETURN NULL; END IF;
+    IF happened IS NULL OR (new.state, new.is_flood) = (old.state, old.is_flood) THEN
+        RETURN NULL;
+    END IF;
     IF happened = 'closed' THEN
         details := details || awa.outage_summary(value)
                            || jsonb_build_object('closed_at', clock_timestamp());
@@ -96,5 +98,5 @@ BEGIN
     RETURN NULL;
 END $$;
 
-CREATE OR REPLACE TRIGGER timeline AFTER INSERT OR UPDATE OF state OR DELETE ON awa.rule_values
-    FOR EACH ROW EXECUTE FUNCTION awa.add_value_event();
+CREATE OR REPLACE TRIGGER timeline AFTER INSERT OR UPDATE OF state, is_flood OR DELETE
+    ON awa.rule_values FOR EACH ROW EXECUTE FUNCTION awa.add_value_event();
