@@ -1,4 +1,4 @@
-"""The rules that findings suggest: a breaker for a failing kind, fairness for a dominating tag."""
+"""The rules that findings suggest: a breaker for a failing kind, fairness for a tenant's flood."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -28,13 +28,13 @@ def breaker(active: Iterable[Row], kind: str, queue: str | None = None) -> Offer
     return _offer("breaker", word("kind", kind), None, purpose)
 
 
-def fair(active: Iterable[Row], queue: str, tag: str) -> Offer | None:
-    """Return fairness between the values of a tag such as `tenant:acme`, unless it is in force."""
+def fair(active: Iterable[Row], queue: str, per: str) -> Offer | None:
+    """Return fairness between the values of a `per` such as tag:tenant, unless it is in force."""
     if rules.may_cover(active, "fair", None, queue):
         return None
-    name = tag.partition(":")[0]
+    name = per.partition(":")[2]
     purpose = f"A fair rule lets the other jobs pass, whichever {name} floods the queue."
-    return _offer("fair", word("queue", queue), f"tag:{name}", purpose)
+    return _offer("fair", word("queue", queue), per, purpose)
 
 
 def _offer(action: str, search: str, per: str | None, purpose: str) -> Offer:

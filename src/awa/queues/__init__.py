@@ -5,18 +5,19 @@ from typing import TYPE_CHECKING
 from awa.core import lazy
 
 __all__ = [
+    "FLOOD_MIN_JOBS",
     "Backlog",
     "Flow",
     "QueueStatus",
     "backlog_query",
-    "dominating_tag",
+    "floods",
     "flow",
     "status",
     "whole_backlog",
 ]
 
 if TYPE_CHECKING:
-    from awa.queues.composition import dominating_tag
+    from awa.queues.composition import FLOOD_MIN_JOBS, floods
     from awa.queues.read import (
         Backlog,
         Flow,
@@ -30,7 +31,7 @@ else:
     __getattr__, __dir__ = lazy.exports(
         globals(),
         {
-            "awa.queues.composition": ["dominating_tag"],
+            "awa.queues.composition": ["FLOOD_MIN_JOBS", "floods"],
             "awa.queues.read": [
                 "Backlog",
                 "Flow",

@@ -33,24 +33,42 @@ SELECT part, by, name, least(share, 1) AS share, job_id
   FROM named WHERE place <= %(shown)s ORDER BY place
 
 
--- name: dominating_tag
--- Returns the tag such as tenant:acme with the largest share of a queue's available jobs, if that
--- is at least `share` and the backlog or the newest jobs have other tags of the same name.
+-- name: dominating_values
+-- Returns the values of tags and of the context that have at least `share` of the jobs in a queue's
+-- lanes, if the backlog or the newest jobs have other values for the same `per`. Jobs that are held
+-- or wait for a key are left out, because no other job waits behind them.
 -- index: the indexes of awa.job_sample; ready_entries (lane_id, lane_seq)
--- bound: `sample` rows of the backlog, and of each lane
--- params: queue, sample, share
-WITH jobs AS MATERIALIZED (
-    SELECT j.id, j.tags, j.weight / sum(j.weight) OVER () AS share
+-- bound: `sample` rows of the backlog, and of each lane; `depth` levels of each context
+-- params: queue, sample, share, depth, min_jobs (of the backlog)
+WITH RECURSIVE jobs AS MATERIALIZED (
+    SELECT j.id, j.tags, j.weight,
+           (SELECT e.metadata -> '_awa_context' FROM awa.lane_rows e
+             WHERE e.lane_id = j.lane_id AND e.lane_seq = j.lane_seq LIMIT 1) AS context
       FROM awa.job_sample('{available}', ARRAY[%(queue)s::text], NULL, %(sample)s::int) j
+     WHERE j.lane_id IS NOT NULL
     UNION ALL
-    SELECT NULL, r.tags, 0 FROM awa.lanes l CROSS JOIN LATERAL (
-           SELECT e.tags FROM awa.lane_rows e WHERE e.lane_id = l.lane_id
+    SELECT NULL, r.tags, 0, r.metadata -> '_awa_context' FROM awa.lanes l CROSS JOIN LATERAL (
+           SELECT e.tags, e.metadata FROM awa.lane_rows e WHERE e.lane_id = l.lane_id
             ORDER BY e.lane_seq DESC LIMIT %(sample)s) r
      WHERE l.queue = %(queue)s
+), parts AS (
+    SELECT max(j.id) AS id, sum(j.weight) AS weight, NULL AS path, j.context AS part, 0 AS depth
+      FROM jobs j GROUP BY j.context
+    UNION ALL
+    SELECT p.id, p.weight, concat_ws('.', p.path, field.key), field.value, p.depth + 1
+      FROM parts p, jsonb_each(p.part) field
+     WHERE jsonb_typeof(p.part) = 'object' AND p.depth < %(depth)s
+), named AS (
+    SELECT p.id, p.weight, 'context:' || p.path AS per, awa.list_key(p.part) AS value FROM parts p
+    UNION ALL
+    SELECT j.id, j.weight, 'tag:' || split_part(tag, ':', 1), substr(tag, strpos(tag, ':') + 1)
+      FROM jobs j, unnest(j.tags) tag WHERE tag ~ '^[^:]+:.'
 )
-SELECT t.tag, least(t.share, 1)::float8 AS share, t.job_id
-  FROM (SELECT tag, sum(j.share) AS share, max(j.id) AS job_id,
-               count(*) OVER (PARTITION BY split_part(tag, ':', 1)) AS siblings
-          FROM jobs j, unnest(j.tags) tag WHERE tag ~ '^[^:]+:.' GROUP BY tag) t
- WHERE t.share >= %(share)s AND t.siblings > 1
- ORDER BY t.share DESC, t.tag LIMIT 1
+SELECT v.per, v.value, least(v.jobs / backlog.jobs, 1)::float8 AS share, v.job_id
+  FROM (SELECT n.per, n.value, sum(n.weight) AS jobs, max(n.id) AS job_id,
+               count(*) OVER (PARTITION BY n.per) AS siblings
+          FROM named n WHERE n.per IS NOT NULL AND n.value IS NOT NULL GROUP BY 1, 2) v,
+       (SELECT sum(j.weight) AS jobs FROM jobs j) backlog
+ WHERE v.jobs >= %(share)s * backlog.jobs AND v.siblings > 1
+   AND round(backlog.jobs) >= %(min_jobs)s
+ ORDER BY round((v.jobs / backlog.jobs)::numeric, 6) DESC, v.siblings, v.per, v.value

@@ -7,7 +7,7 @@ import pytest
 import awa
 from awa.core.query.redaction import copies
 from awa.core.query.redaction.masking import DEFAULT_MASK, masking
-from awa.queues import dominating_tag
+from awa.queues import composition
 from tests.batch.kit import claim_jobs, new_runner, operate
 from tests.concurrency.markers.readers import caller
 from tests.jobs.causes.scene import attempt, invoice, is_of, new_job
@@ -72,11 +72,13 @@ async def test_count_hides_the_values_of_jobs_that_are_too_large_to_check(jobs, 
     assert "tenant:acme" not in await read("/api/jobs/groups", by="tags")
 
 
-async def test_common_tags_of_a_queue_hide_copies(jobs, read, client, conn):
+async def test_common_tags_of_a_queue_hide_copies(jobs, read, client, conn, monkeypatch):
+    monkeypatch.setattr(composition, "FLOOD_MIN_JOBS", 1)
     assert "account:•••" in await read("/queues/default")
     await client.insert({}, **WHERE, tags=["account:ada"])
     with masking(DEFAULT_MASK, searchable=False):
-        assert (await dominating_tag(conn, "default", 0.5))["tag"] == "account:•••"
+        (flood,) = await composition.floods(conn, "default")
+    assert flood["subject"] == "tag account:•••"
 
 
 async def test_tags_hide_the_secrets_of_omitted_arguments(client, read):

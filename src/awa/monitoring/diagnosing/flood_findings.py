@@ -9,41 +9,40 @@ from awa.core.units.formatting import format_span
 from awa.monitoring import offers
 from awa.monitoring.findings import Finding, Severity
 
-# The tags of a queue are sampled when its backlog is this old and this large.
+# The jobs of a queue are sampled when its backlog is this old.
 FLOOD_WAIT_S: Final = 30
-FLOOD_MIN_JOBS: Final = 100
-FLOOD_SHARE: Final = 0.5
 SAMPLED_MAX_QUEUES: Final = 3
+CODES: Final = {"tag": "dominating_tag", "context": "dominating_context"}
 
 
 async def dominating_tags(
     conn: Connection, facts: Mapping[str, Any], backlogs: Mapping[str, queues.Backlog]
 ) -> list[Row]:
-    """Return the tags such as `tenant:acme` behind which the jobs of other tenants wait."""
+    """Return the tags and context values behind which the jobs of other tenants wait."""
     flooded = [
         name
         for name, backlog in sorted(backlogs.items(), key=lambda item: -item[1].total.jobs)
         if backlog.total.jobs - backlog.held.jobs - backlog.parked.jobs - backlog.turns
-        >= FLOOD_MIN_JOBS
+        >= queues.FLOOD_MIN_JOBS
         and backlog.age_s(facts["now"]) > FLOOD_WAIT_S
         and name in facts["runtimes"]["served"]
         and name not in facts["paused"]
     ]
     return [
-        row | {"queue": queue, "age_s": backlogs[queue].age_s(facts["now"])}
+        {**flood, "queue": queue, "age_s": backlogs[queue].age_s(facts["now"])}
         for queue in flooded[:SAMPLED_MAX_QUEUES]
-        if (row := await queues.dominating_tag(conn, queue, FLOOD_SHARE))
+        for flood in await queues.floods(conn, queue)
     ]
 
 
 def about_tags(tags: list[Row], rules: list[Row]) -> Iterator[Finding]:
-    """Report the tags that dominate a backlog, except in queues that have a fair rule."""
+    """Report the values that dominate a backlog, except in queues that have a fair rule."""
     for row in tags:
-        if offer := offers.fair(rules, row["queue"], row["tag"]):
+        if offer := offers.fair(rules, row["queue"], row["per"]):
             yield Finding(
-                "dominating_tag",
+                CODES[row["per"].partition(":")[0]],
                 Severity.WARNING,
-                f"The tag {row['tag']} dominates queue {row['queue']}",
+                f"The {row['subject']} dominates queue {row['queue']}",
                 f"About {row['share']:.0%} of the waiting jobs have it, and other jobs wait behind "
                 f"them. The oldest has waited for {format_span(row['age_s'])}.",
                 "Add workers, or share the queue fairly.",

@@ -1,0 +1,79 @@
+"""The doctor and the queue's page name the tenant that floods a queue."""
+
+import asyncio
+import shlex
+
+import pytest
+
+from awa.core.query.redaction.masking import DEFAULT_MASK, masking
+from awa.monitoring.diagnosing import flood_findings
+from awa.queues import floods
+from tests.monitoring.findings import open_findings
+from tests.rules.kit import later, states
+
+pytestmark = pytest.mark.usefixtures("healthy")
+
+
+async def enqueue(world, jobs, context, **details):
+    await world.enqueue(jobs, "email", metadata={"_awa_context": context}, **details)
+
+
+async def found(world):
+    return [(flood["per"], flood["subject"]) for flood in await floods(world.conn, "email")]
+
+
+@pytest.mark.parametrize(
+    ("per", "context"),
+    [
+        ("context:tenant", lambda name: {"tenant": name}),
+        ("context:shop.id", lambda name: {"shop": {"id": name}}),
+        ("context:shop.id", lambda name: {"shop.id": name}),
+        ("context:it's a $shop", lambda name: {"it's a $shop": name}),
+    ],
+)
+async def test_suggested_rule_finds_the_flood_of_a_context_value(
+    world, console, awa, monkeypatch, *, per, context
+):
+    monkeypatch.setattr(flood_findings, "FLOOD_WAIT_S", -1)
+    for name, jobs in ("acme", 200), ("ada", 2):
+        await enqueue(world, jobs, context(name) | {"env": "live", "request_id": f"r-{name}"})
+    (finding,) = [one for one in await open_findings(world) if one.offer]
+    assert (finding.code, finding.offer.per) == ("dominating_context", per)
+    assert "acme" in finding.title
+    page = await console.get("/queues/email")
+    (link,) = {link for link in page.links() if "action=fair" in link}
+    assert (await console.get(link)).form("/rules/new")
+
+    words = shlex.split(finding.offer.command)[1:]
+    assert (await asyncio.to_thread(awa, *words, "--yes")).code == 0
+    await later(world, 2)
+    assert await states(world) == {"acme": "noisy"}
+    assert "dominating_context" not in [one.code for one in await open_findings(world)]
+
+
+@pytest.mark.parametrize(
+    "key", ["request_id", "requestId", "X-Request-ID", "trace.id", "traceparent", "token", "a=b"]
+)
+async def test_ids_of_requests_and_keys_that_no_rule_accepts_are_no_tenants(world, key):
+    for name, jobs in ("first", 200), ("second", 2):
+        await enqueue(world, jobs, {key: name, "env": "live", "is_trial": jobs > 2})
+    assert await found(world) == []
+
+
+async def test_tenant_is_preferred_to_the_region_that_contains_it(world):
+    for name, region, jobs in ("acme", "eu", 150), ("ada", "eu", 40), ("bob", "us", 2):
+        await enqueue(world, jobs, {"area": region, "tenant_id": name})
+    assert await found(world) == [("context:tenant_id", "context value tenant_id=acme")]
+
+
+async def test_tenant_in_a_tag_and_in_the_context_is_named_once(world):
+    for name, jobs in ("acme", 200), ("ada", 2):
+        await enqueue(world, jobs, {"tenant": name}, tags=[f"tenant:{name}"])
+    assert await found(world) == [("tag:tenant", "tag tenant:acme")]
+
+
+async def test_context_value_repeats_no_hidden_argument(world):
+    await enqueue(world, 200, {"tenant": "hunter2"}, args_json='{"token": "hunter2"}')
+    await enqueue(world, 2, {"tenant": "ada"})
+    with masking(DEFAULT_MASK, searchable=True):
+        assert await found(world) == [("context:tenant", "context value tenant=•••")]
