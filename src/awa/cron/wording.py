@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import Final
 
 from awa.core.query.redaction.shown import shown
-from awa.core.units.formatting import brief, format_span, quantity
+from awa.core.units.formatting import brief, exact_span, format_span, quantity
 from awa.cron.backfill import Backfill
 from awa.cron.bulk_changes import Change, CronChange
 from awa.cron.history import COUNTED_TICKS, CronHistory, Tick
@@ -191,11 +191,11 @@ def _jobs(row: CronJob) -> Iterator[str]:
         yield "The jobs are unique, so a tick adds no job while another one holds its key."
     if expires := row["expires"]:
         if isinstance(expires, int | float):
-            yield f"A job that hasn't started expires after {format_span(expires)}."
+            yield f"A job that hasn't started expires after {exact_span(expires)}."
         else:
             yield f"A job that hasn't started expires at {expires}."
     if isinstance(timeout := row["timeout"], int | float):
-        yield f"Each attempt may run for {format_span(timeout)}."
+        yield f"Each attempt may run for {exact_span(timeout)}."
     if row["missed"] == "coalesce":
         yield "If ticks pass while no maintenance leader runs, one job makes up for all of them."
     else:

@@ -1,11 +1,11 @@
 """Describe the changes and settings in an event with words and units instead of field names."""
 
 from collections.abc import Callable, Mapping
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Any, Final
 
 from awa import batch
-from awa.core.units.formatting import format_span, quantity, rate_words
+from awa.core.units.formatting import exact_span, exact_time, quantity, rate_words
 
 # The actions of rules that are neither a kind of operation nor a verb.
 _ACTIONS: Final = {
@@ -18,7 +18,7 @@ _Phrase = Callable[[Any], str]
 def _shift_words(seconds: float) -> str:
     if seconds == 0:
         return ""
-    return f"{format_span(abs(seconds))} {'later' if seconds > 0 else 'earlier'}"
+    return f"{exact_span(abs(seconds))} {'later' if seconds > 0 else 'earlier'}"
 
 
 _SPEC: Final[dict[str, _Phrase]] = {
@@ -26,16 +26,16 @@ _SPEC: Final[dict[str, _Phrase]] = {
     "kind": "to the kind {}".format,
     "priority": "new priority {}".format,
     "max_attempts": lambda n: f"at most {quantity(n, 'attempt')}",
-    "run_at": lambda at: f"due {datetime.fromisoformat(at).astimezone(UTC):%Y-%m-%d %H:%M} UTC",
+    "run_at": lambda at: f"due {exact_time(datetime.fromisoformat(at))}",
     "shift_seconds": _shift_words,
-    "spread_seconds": lambda s: f"spread over {format_span(s)}",
+    "spread_seconds": lambda s: f"spread over {exact_span(s)}",
     "max_running": lambda n: f"at most {n:,} at once",
     "rate": lambda pair: f"at most {rate_words(*pair)}",
     "per": "for each {}".format,
     "observe": lambda on: "only observing" if on else "",
     "failure_rate": lambda share: f"opens when {share * 100:g} % fail",
     "min_attempts": lambda n: f"after at least {quantity(n, 'attempt')}",
-    "max_open_seconds": lambda s: f"open for at most {format_span(s)}",
+    "max_open_seconds": lambda s: f"open for at most {exact_span(s)}",
 }
 _SETTINGS: Final[dict[str, _Phrase]] = {
     "dlq_enabled": lambda on: f"it {'keeps' if on else 'no longer keeps'} dead letters",
@@ -46,7 +46,7 @@ _SETTINGS: Final[dict[str, _Phrase]] = {
     "kinds": lambda kinds: f"approval for the kind {' or '.join(kinds)}" if kinds else "",
     "more_than": lambda n: "" if n is None else f"approval for more than {quantity(n)}",
     "trusted_roles": lambda roles: f"trusts the role {' and '.join(roles)}" if roles else "",
-    "expiry_seconds": lambda s: f"requests expire after {format_span(s)}",
+    "expiry_seconds": lambda s: f"requests expire after {exact_span(s)}",
 }
 
 

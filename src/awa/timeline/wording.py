@@ -9,7 +9,7 @@ from awa.core.query.fields import FIELDS
 from awa.core.query.recorded_changes import RecordedChange
 from awa.core.query.rule_values import value_event_words
 from awa.core.query.searching import search_text
-from awa.core.units.formatting import format_span, limit_words, quantity, with_login
+from awa.core.units.formatting import exact_span, format_span, limit_words, quantity, with_login
 from awa.timeline.changes import change_words, setting_words
 
 _MANY_SCHEDULES_VERBS: Final = {
@@ -136,7 +136,7 @@ def _details(action: str, details: Mapping[str, Any]) -> str:
         case ["schedule", "backfilled"]:
             return quantity(details["ticks"], "missed tick")
         case ["schedule", "created" | "changed"] if details.get("every_s"):
-            return f"every {format_span(details['every_s'])}"
+            return f"every {exact_span(details['every_s'])}"
         case ["schedule", "created" | "changed"]:
             return f"{details['cron_expr']} ({details['timezone']})"
         case ["job", "moved" | "reprioritised" | "rescheduled" | "signalled"]:

@@ -12,7 +12,7 @@ from awa.batch.cli.flags import Follow, Reason
 from awa.batch.cli.render import watch
 from awa.batch.gates import approval
 from awa.core.units import times
-from awa.core.units.formatting import format_span
+from awa.core.units.formatting import exact_span
 from awa.toolkit.cli.flags import Yes
 from awa.toolkit.cli.output import confirm, fields_table
 from awa.toolkit.cli.preview import breakdown_lines
@@ -116,7 +116,7 @@ def policy(
         for out, stored in await session.parts(fleet.policy):
             words = approval.policy_in_words(stored)
             if stored is not None:
-                words += f"\nRequests expire after {format_span(stored['expiry_seconds'])}."
+                words += f"\nRequests expire after {exact_span(stored['expiry_seconds'])}."
                 words += f" Trusted roles: {', '.join(['the owner', *stored['trusted_roles']])}."
             out.result({"enabled": stored is not None, **(stored or {})}, words)
 

@@ -17,7 +17,7 @@ from awa.batch.kinds.effects import DELETES, EDITS, MERGES, MOVES, RERUNS, RESTO
 from awa.core.command import Command
 from awa.core.query.searching import search_text
 from awa.core.query.ties import CANVAS, HAS_OPAQUE_BODY, TIES
-from awa.core.units.formatting import format_span
+from awa.core.units.formatting import exact_span
 
 NAMED_MAX_WORKFLOWS: Final = 50
 CUT_REFUSAL: Final = "(SELECT c.refusal FROM awa.cut_journal(j.id, %(from_step)s::text) c)"
@@ -210,7 +210,7 @@ FLOWS: Final[dict[str, Row]] = {
                 _CHILDREN + "A cancelled child counts as waiting for {detail}, so that you can "
                 "undo this. After that, its step fails.",
                 detail="(SELECT nullif(awa.workflow_undo_s(), 0)::text)",
-                detail_in_words=lambda seconds: format_span(float(seconds)),
+                detail_in_words=lambda seconds: exact_span(float(seconds)),
             ),
         ),
         MERGES: (irreplaceable("children of workflows"),),

@@ -24,7 +24,7 @@ from awa.core.options import RUN_AT_FIRST, RUN_AT_LAST
 from awa.core.pydantic_errors import checked_by, field_problems
 from awa.core.query.filter import JobFilter
 from awa.core.states import TERMINAL_STATES, WAITING_STATES, JobState
-from awa.core.units.formatting import format_span, plural, quantity, with_zone
+from awa.core.units.formatting import exact_span, plural, quantity, with_zone
 
 UNDO: Final = "undo"
 _PRIORITY_CHOICES: Final = [
@@ -77,7 +77,7 @@ def spread_field(description: str) -> Any:
 
 def spread_words(seconds: float | None) -> str:
     """Return ", spread over 10 min", or nothing."""
-    return "" if seconds is None else f", spread over {format_span(seconds)}"
+    return "" if seconds is None else f", spread over {exact_span(seconds)}"
 
 
 def check_due_times(run_at: datetime | None, spread_s: float | None) -> None:

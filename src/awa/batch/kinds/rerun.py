@@ -30,7 +30,7 @@ from awa.core.pydantic_errors import checked_by
 from awa.core.query.filter import JobFilter
 from awa.core.query.searching.search_words import word
 from awa.core.states import TERMINAL_STATES, JobState
-from awa.core.units.formatting import format_span, quantity
+from awa.core.units.formatting import exact_span, quantity
 
 EXAMINED_MAX_WORKFLOWS: Final = 10_000
 NAMED_MAX_STEPS: Final = 20
@@ -176,7 +176,7 @@ class Rerun(Kind):
         if self.priority:
             details.append(f"with priority {self.priority}")
         if self.spread_seconds and not details:
-            return f"over a period of {format_span(self.spread_seconds)}"
+            return f"over a period of {exact_span(self.spread_seconds)}"
         return " ".join(details) + spread_words(self.spread_seconds)
 
     def result_target(self) -> str:

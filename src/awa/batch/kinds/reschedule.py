@@ -18,7 +18,7 @@ from awa.batch.kinds.base import (
 from awa.batch.kinds.changes import DUE, Changes
 from awa.batch.kinds.effects import SPREAD, Effect, values
 from awa.core.query.filter import Moment
-from awa.core.units.formatting import format_span, with_zone
+from awa.core.units.formatting import exact_span, with_zone
 
 
 @register
@@ -83,5 +83,5 @@ class Reschedule(Kind):
             when = "to run when due"
         else:
             shift_s = self.shift_seconds
-            when = f"to run {format_span(abs(shift_s))} {'later' if shift_s > 0 else 'earlier'}"
+            when = f"to run {exact_span(abs(shift_s))} {'later' if shift_s > 0 else 'earlier'}"
         return when + spread_words(self.spread_seconds)

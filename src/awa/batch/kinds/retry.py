@@ -21,7 +21,7 @@ from awa.batch.kinds.effects import RELOCATED, SPREAD, Effect, values
 from awa.batch.kinds.sources import RETRIABLE, RETRIABLE_OR_AVAILABLE, JobSource
 from awa.core.query.finding import variants
 from awa.core.states import JobState
-from awa.core.units.formatting import format_span, quantity
+from awa.core.units.formatting import exact_span, quantity
 
 
 async def retry_warnings(read: Read) -> list[str]:
@@ -143,5 +143,5 @@ class Retry(Kind):
             conjunction = "with" if self.priority is None else "and"
             words.append(f"{conjunction} at most {quantity(self.max_attempts, 'attempt')}")
         if self.spread_seconds and not words:
-            return f"over a period of {format_span(self.spread_seconds)}"
+            return f"over a period of {exact_span(self.spread_seconds)}"
         return " ".join(words) + spread_words(self.spread_seconds)

@@ -27,7 +27,8 @@ class Fact:
 
 def compared(preview: Mapping[str, Any]) -> list[Fact]:
     """Return the differences between the jobs' queues, and the jobs' times."""
-    return [*_of_moves(preview["moves"]), *_of_times(preview["times"])]
+    spread_s = preview.get("spec", {}).get("spread_seconds")
+    return [*_of_moves(preview["moves"]), *_of_times(preview["times"], spread_s)]
 
 
 def _of_moves(moves: Sequence[Move]) -> Iterator[Fact]:
@@ -42,14 +43,15 @@ def _of_moves(moves: Sequence[Move]) -> Iterator[Fact]:
         yield Fact("queue", f"{len(more):,} more ({jobs})", is_route=True)
 
 
-def _of_times(periods: Times) -> Iterator[Fact]:
+def _of_times(periods: Times, spread_s: float | None) -> Iterator[Fact]:
     due = [period for period in periods["before"] if period["when"] != times.ENDED]
     if ended := [period for period in periods["before"] if period not in due]:
         yield Fact("ended", times.in_words(ended))
     if not periods["after"] and {period["when"] for period in due} <= {"now"}:
-        return  # the first sentence has said it
+        return  # the summary says it
     if due != periods["after"]:
-        yield Fact("due", times.in_words(due) or "none", times.in_words(periods["after"]) or "none")
+        after = times.in_words(periods["after"], spread_s)
+        yield Fact("due", times.in_words(due) or "none", after or "none")
     elif {period["when"] for period in due} != {"now"}:
         yield Fact("due", times.in_words(due))
 

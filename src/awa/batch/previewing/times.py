@@ -6,7 +6,7 @@ from typing import Final
 
 from awa.batch.rows import Period, Times
 from awa.core.db.run import Row
-from awa.core.units.formatting import UNIT_S, format_span
+from awa.core.units.formatting import UNIT_S, exact_span, format_span
 
 ENDED: Final = "ended"
 _WORDS: Final = {
@@ -61,12 +61,15 @@ def _merged(periods: Iterable[Period]) -> list[Period]:
     ]
 
 
-def in_words(periods: Iterable[Period]) -> str:
-    """Return "1,955 now, 45 in 7 d to 90 d", or for ended jobs "12 (5 min to 2 h ago)"."""
-    return ", ".join(f"{period['jobs']:,} {_when(period)}" for period in periods)
+def in_words(periods: Iterable[Period], spread_s: float | None = None) -> str:
+    """Return "1,955 now, 45 in 7 d to 90 d", or for ended jobs "12 (5 min to 2 h ago)".
+
+    A period that is the operator's `spread_s` from now isn't rounded.
+    """
+    return ", ".join(f"{period['jobs']:,} {_when(period, spread_s)}" for period in periods)
 
 
-def _when(period: Period) -> str:
+def _when(period: Period, spread_s: float | None) -> str:
     if period["when"] == "waiting" and period["jobs"] == 1:
         return "job when its wait ends"
     first = period["first_at"]
@@ -74,6 +77,8 @@ def _when(period: Period) -> str:
     if first is None or last is None:
         return _WORDS[period["when"]]
     if first - timedelta(seconds=1) <= datetime.now(UTC) < last and period["when"] != ENDED:
+        if spread_s and last - first == timedelta(seconds=spread_s):
+            return f"within {exact_span(spread_s)}"
         return f"within {_span(max(1, _distance_s(last)))}"
     spans = dict.fromkeys(map(_span, sorted(map(_distance_s, (first, last)))))
     return _WORDS[period["when"]].format(" to ".join(spans))

@@ -7,7 +7,7 @@ import re
 import signal
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Literal, Self
 
@@ -22,6 +22,7 @@ else:
     own_arguments = lazy.name("awa.core.django_calls", "own_arguments")
 
 BRIEF_MAX_CHARS: Final = 120
+PLAIN_SECONDS_MAX_S: Final = 300
 UNIT_S: Final = {
     "ms": 0.001,
     "s": 1.0,
@@ -41,7 +42,7 @@ def rate_words(jobs: int, period_s: float) -> str:
             return f"{jobs}/{unit}"
         if times > 1 and times == int(times):
             return f"{jobs}/{int(times)}{unit}"
-    return f"{jobs}/{period_s:g}s"
+    return f"{jobs}/{_decimal(period_s)}s"
 
 
 def limit_words(limits: Mapping[str, Any]) -> str:
@@ -184,6 +185,26 @@ def format_span(seconds: float) -> str:
     return "under 1 s"
 
 
+def exact_span(seconds: float) -> str:
+    """Return a duration that a person gave, without rounding: "110 s", "2 min", "6 h 30 min"."""
+    rest = round(abs(seconds), 6)
+    if rest < PLAIN_SECONDS_MAX_S and rest % UNIT_S["min"]:
+        return f"{_decimal(rest)} s"
+    parts = []
+    for unit in ("d", "h", "min"):
+        amount, rest = divmod(rest, UNIT_S[unit])
+        if amount:
+            parts.append(f"{amount:,.0f} {unit}")
+    if rest or not parts:
+        parts.append(f"{_decimal(rest)} s")
+    return " ".join(parts)
+
+
+def _decimal(seconds: float) -> str:
+    """Format seconds to the microsecond, without an exponent or trailing zeros."""
+    return f"{seconds:.6f}".rstrip("0").removesuffix(".")
+
+
 DASH: Final = "\N{EN DASH}"
 _SPACE: Final = "\N{NO-BREAK SPACE}"
 
@@ -191,6 +212,12 @@ _SPACE: Final = "\N{NO-BREAK SPACE}"
 def with_zone(moment: datetime, form: str = "%Y-%m-%d %H:%M:%S") -> str:
     """Format an aware time as a search reads it: "2026-06-01 19:45:00+02:00", or "… UTC"."""
     return f"{moment:{form}}{offset_of(moment)}".replace("+00:00", " UTC")
+
+
+def exact_time(moment: datetime) -> str:
+    """Format a time that a person gave in UTC, with its seconds if it has any."""
+    form = "%Y-%m-%d %H:%M:%S" if moment.second else "%Y-%m-%d %H:%M"
+    return with_zone(moment.astimezone(UTC), form)
 
 
 def offset_of(moment: datetime) -> str:
