@@ -14,7 +14,7 @@ from awa.core.query.rule_values import (
     is_per,
     may_be_hidden,
     one_line,
-    subject_of,
+    value_label,
 )
 from awa.core.settings import Settings
 
@@ -126,5 +126,5 @@ def _flood(row: Row, secrets: copies.Secrets) -> Flood:
     if source == "tag":
         subject = f"tag {name}:{one_line(value)}"
     else:
-        subject = f"context value {subject_of({'per': per}, {}, value)}"
+        subject = f"context value {name}={value_label(per, value)}"
     return {"per": per, "subject": subject, "share": row["share"]}

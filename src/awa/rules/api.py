@@ -92,7 +92,7 @@ class RuleChange(BaseModel):
 @router.post(
     "/preview",
     summary="Preview a rule",
-    **like(_DESCRIBED | {"total_matched": 4700, "running": 3, "warnings": []}),
+    **like(_DESCRIBED | {"total_matched": 4700, "running": 3, "groups": [], "warnings": []}),
 )
 @needs(Right.PREVIEW)
 async def preview_rule(request: Request, body: RulePreviewRequest) -> service.RulePreview:

@@ -17,13 +17,14 @@ from awa.core.query.searching import search_text
 from awa.core.units.formatting import quantity
 from awa.core.units.rates import read_rate
 from awa.rules import render, service
-from awa.rules.defining.actions import Rule, read_expiry
+from awa.rules.defining.actions import Rule, expiry_words
 from awa.rules.defining.definitions import DEFINITIONS, Action
+from awa.rules.groups import labelled
 from awa.rules.reading.read import StoredRule
 from awa.toolkit.cli.activity import activity
 from awa.toolkit.cli.flags import Cursor, Limit, OnlyPreview, with_flags, with_parameters
 from awa.toolkit.cli.options import options_of
-from awa.toolkit.cli.output import Output, confirm
+from awa.toolkit.cli.output import Output, StoredText, confirm
 from awa.toolkit.cli.search import read_search
 from awa.toolkit.cli.session import Session, in_session, run
 from awa.toolkit.cli.values import seconds, wrong
@@ -309,7 +310,7 @@ def _create(
     rule = Rule.parse(action, spec, read_search(context, [text]))
     options: dict[str, Any] = {"expires_at": flags.lifetime, "allow_all": flags.all_}
     options["reason"] = check_reason(flags.reason)
-    read_expiry(flags.lifetime)
+    expiry = expiry_words(flags.lifetime, rule.lifetime)
     rule.check_value(None)
     if not flags.only_preview:
         rule.check_scope(allow_all=flags.all_)
@@ -324,7 +325,7 @@ def _create(
         if flags.only_preview or not flags.yes:
             async with activity(session.out, "Counting jobs"):
                 preview = await service.preview(session.databases, action, spec, rule.filter)
-            _show_preview(session.out, preview)
+            _show_preview(session.out, preview, expiry)
             if flags.only_preview:
                 return
             confirm(session.out, "Create this rule?")
@@ -354,18 +355,22 @@ def _given(**fields: object) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value is not None}
 
 
-def _show_preview(out: Output, preview: service.RulePreview) -> None:
+def _show_preview(out: Output, preview: service.RulePreview, expiry: str) -> None:
     if out.as_json:
         out.json(preview)
         return
-    out.show(Text(f"{preview['description']}.", style="bold"))
-    outline = preview_outline(preview)
-    out.say(f"Applies to {quantity(outline.jobs, 'waiting job')}, and to later ones.")
-    out.show(Group(*outline_lines(outline)))
     if preview["running"]:
         out.say(f"Running jobs continue: {preview['running']:,}. To cancel them afterwards:")
         running = search_text.write(preview["filter"] | {"state": "running"})
         out.suggest("  ", Command.of("bulk", "cancel", running, "--running"))
+    if preview["groups"]:
+        per = preview["spec"]["per"]
+        counts = (f"{name}: {jobs.words()}" for name, jobs in labelled(per, preview["groups"]))
+        out.show(StoredText(f"Largest groups per {per}: {', '.join(counts)}"))
+    outline = preview_outline(preview)
+    out.show(Group(*outline_lines(outline)))
+    out.show(Text(f"{preview['description']}, {expiry}.", style="bold"))
+    out.say(f"Applies to {quantity(outline.jobs, 'waiting job')}, and to later ones.")
 
 
 def _report(session: Session, row: StoredRule, words: str, ending: Command | None = None) -> None:

@@ -102,7 +102,7 @@ class RuleMethods(ClientBase):
         Returns:
             The preview, with the number of jobs in `total_matched`, a `sample`, a `breakdown` and
             `warnings`. `running` counts the matching jobs that have already started, which the rule
-            wouldn't interrupt.
+            wouldn't interrupt. With `per`, `groups` has the values with the most waiting jobs.
 
         Raises:
             ValidationError: If an argument is invalid.

@@ -17,8 +17,9 @@ from awa.core.units.rates import read_rate
 from awa.core.units.times import DURATION_EXAMPLES, duration
 from awa.core.warning_codes import Code, without
 from awa.rules import service
-from awa.rules.defining.actions import ACTIONS, NEVER, Rule, holds_jobs, is_adjustable
+from awa.rules.defining.actions import ACTIONS, NEVER, Rule, expiry_words, holds_jobs, is_adjustable
 from awa.rules.defining.definitions import DEFINITIONS
+from awa.rules.groups import labelled
 from awa.rules.reading.read import StoredRule
 from awa.toolkit.console.pages import PageRoute, go
 from awa.toolkit.console.render import render
@@ -97,7 +98,8 @@ async def create(request: Request) -> Response:
         form.problems = _problems(error, "")
         return await _form_page(request, form, 422, **entered)
     warnings = without(rule["warnings"], Code.JOBS_TAKEN)  # the rule's page shows these
-    notice = "\n".join(["The rule is in force.", *warnings])
+    expiry = expiry_words(entered["expires_at"] or None, form.rule.lifetime)
+    notice = "\n".join([f"The rule is in force {expiry}.", *warnings])
     return go(request, "/rules/{}", rule["id"], notice=notice)
 
 
@@ -258,6 +260,7 @@ async def _form_page(
         fields={name: action.inputs for name, action in DEFINITIONS.items() if action.inputs},
         preview=preview,
         outline=preview and preview_outline(preview),
+        groups=preview and labelled(preview["spec"].get("per", ""), preview["groups"]),
         is_slow=is_slow,
         frozen=form.rule and search_text.write(form.rule.filter),
         entered={"reason": "", "expires_at": "24h" if form.rule and form.rule.lifetime else NEVER}

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from awa.core.command import Command
 from awa.core.db.run import Row
-from awa.core.units.formatting import quantity, with_login
+from awa.core.units.formatting import exact_time, quantity, with_login
 from awa.rules.defining.actions import holds_jobs
 from awa.rules.reading.read import StoredRule
 from awa.toolkit.cli.output import Column, short_time
@@ -41,7 +41,10 @@ def until(row: StoredRule) -> str:
     """Return the time at which a rule expires, or its state if it has ended."""
     if row["state"] != "active":
         return row["state"]
-    return short_time(row["expires_at"]) if row["expires_at"] else "never"
+    if (moment := row["expires_at"]) is None:
+        return "never"
+    is_typed_second = moment.second and not moment.microsecond
+    return exact_time(moment) if is_typed_second else short_time(moment)
 
 
 def aftermath(row: StoredRule) -> str:

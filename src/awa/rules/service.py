@@ -40,6 +40,7 @@ from awa.rules.defining.actions import (
 )
 from awa.rules.defining.definitions import DEFINITIONS, Hold, Limit
 from awa.rules.fleet import merged
+from awa.rules.groups import RuleGroup, groups_of
 from awa.rules.maintenance_tasks import STEP_MAX_JOBS
 from awa.rules.reading import read, values
 from awa.rules.reading.read import StoredRule
@@ -74,6 +75,8 @@ class RulePreview(Result):
         description: The rule in words.
         total_matched: The number of matching jobs that are waiting.
         running: The number of matching jobs that are running, and wouldn't be interrupted.
+        groups: For a rule with `per`, the five values with the most waiting jobs. Each has a
+            `value` (None for the jobs without one), its `jobs`, and whether that is `exact`.
     """
 
     action: str
@@ -86,6 +89,7 @@ class RulePreview(Result):
     consequences: list[batch.Consequence]
     unchecked: int
     running: int
+    groups: list[RuleGroup]
     sample: list[Row]
     breakdown: dict[str, dict[str, int]]
     moves: list[batch.Move]
@@ -140,13 +144,16 @@ async def preview(
     predicate = compile_filter(rule.filter)
     running = run.statement("rules/running").format(filter=predicate.sql)
     counted = await _each(databases, lambda conn: run.rows_of(conn, running, predicate.params))
+    groups, no_value = await groups_of(databases, rule, settings)
+    warnings = no_value + _for_rule(bulk_preview["warnings"]) + await _warnings(databases, rule)
     row: Row = {"action": action, "spec": rule.spec.to_json(), "filter": bulk_preview["filter"]}
     row |= {name: value for name, value in bulk_preview.items() if name in _PREVIEWED} | {
         "description": describe(row),
         "noop": bulk_preview["noop"] if has_noops else 0,
         "running": sum(rows[0]["jobs"] for rows in counted.results.values()),
         "requires_allow_all": rule.filter.is_empty(),
-        "warnings": _for_rule(bulk_preview["warnings"]) + await _warnings(databases, rule),
+        "groups": groups,
+        "warnings": warnings,
     }
     return cast("RulePreview", row)
 
@@ -194,6 +201,8 @@ async def create(
     # The rule comes before the remarks, because every millisecond lets jobs start.
     stored = await _each(databases, store, partial_ok=True)
     row = await _confirmed(databases, params["id"], stored)
+    _, no_value = await groups_of(only(databases, stored.results), rule, settings)
+    row["warnings"] += no_value
     unknown = await _each(
         only(databases, stored.results),
         lambda conn: remarks.about(conn, rule.filter, rule.spec.to_json()),

@@ -142,15 +142,20 @@ def _without_secrets(value: str, mask: Mask, spellings: Sequence[str] = ()) -> s
     return shown + ("" if start == value else MASKED)
 
 
-def subject_of(spec: Mapping[str, Any], filter: Mapping[str, Any], value: str | None) -> str:
-    """Return a short name for the jobs of a value, such as "charge" or "tenant=acme".
+def value_label(per: str, value: str | None) -> str:
+    """Return a value as one short line.
 
     People copy such names into chats and tickets, so no role sees the secrets of a URL in them.
     """
+    hide = partial(_without_secrets, mask=DEFAULT_MASK)
+    return "(none)" if value is None else one_line(hide_with_prefix(per, value, hide))
+
+
+def subject_of(spec: Mapping[str, Any], filter: Mapping[str, Any], value: str | None) -> str:
+    """Return a short name for the jobs of a value, such as "charge" or "tenant=acme"."""
     if (per := spec.get("per")) is not None:
         name = per.partition(":")[2]
-        hide = partial(_without_secrets, mask=DEFAULT_MASK)
-        shown = "(none)" if value is None else one_line(hide_with_prefix(per, value, hide))
+        shown = value_label(per, value)
         return f"{name}={shown}" if name else shown
     kinds = [filter["kind"]] if filter.get("kind") else filter.get("kinds")
     if kinds:

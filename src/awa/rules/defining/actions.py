@@ -16,7 +16,7 @@ from awa.core.query.redaction.masking import Mask
 from awa.core.query.rule_values import is_hidden
 from awa.core.query.searching import search_text
 from awa.core.settings import Settings
-from awa.core.units.formatting import with_zone
+from awa.core.units.formatting import exact_span, exact_time, with_zone
 from awa.core.units.times import DURATION_EXAMPLES, InvalidTime, duration, read_time
 from awa.rules.defining.definitions import DEFAULT_LIFETIME, DEFINITIONS, Admitting, Hold, Holding
 
@@ -102,6 +102,13 @@ class Rule:
         return f"{self.spec.verbs.imperative} {jobs} {self.spec.target()}".rstrip()
 
     @property
+    def button(self) -> str:
+        """The label of the button that creates the rule."""
+        if isinstance(self.spec, Admitting) and self.spec.observe:
+            return "Observe these jobs"
+        return DEFINITIONS[self.spec.name].button or f"{self.spec.verbs.imperative} these jobs"
+
+    @property
     def lifetime(self) -> timedelta | None:
         """The time after which the rule expires by default. None means never."""
         return self.spec.lifetime if isinstance(self.spec, Holding) else DEFAULT_LIFETIME
@@ -176,3 +183,11 @@ def read_expiry(expiry: Expiry, default: timedelta | None = DEFAULT_LIFETIME) ->
     except InvalidTime as error:
         hint = f"{error.hint}, a duration such as {DURATION_EXAMPLES}, or {NEVER}"
         raise invalid_field("expires_at", error.problem, hint=hint) from None
+
+
+def expiry_words(expiry: Expiry, default: timedelta | None = DEFAULT_LIFETIME) -> str:
+    """Repeat an expiry without rounding it: "for 110 s", "until …" or "until you end it"."""
+    given = read_expiry(expiry, default)
+    if given["lifetime"] is not None:
+        return f"for {exact_span(given['lifetime'].total_seconds())}"
+    return f"until {exact_time(given['expires_at']) if given['expires_at'] else 'you end it'}"

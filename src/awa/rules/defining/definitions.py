@@ -49,6 +49,9 @@ class Hold(Holding):
 class Admitting(Holding):
     """An action that lets some jobs start and holds the others. Its numbers can be changed."""
 
+    without_value: ClassVar[str]
+    """What the rule does with the jobs that have no value for `per`."""
+
     per: Per | None = None
     observe: bool | None = None
 
@@ -72,6 +75,7 @@ class Limit(Admitting):
     title = "Limit"
     verb = ("Limit", "Limiting", "limited")
     icon = "clock"
+    without_value = "They all share one limit."
 
     max_running: Annotated[int, Field(ge=1, le=LIMIT_MAX_JOBS)] | None = None
     rate_limit: Annotated[int, Field(ge=1, le=LIMIT_MAX_JOBS)] | None = None
@@ -110,6 +114,7 @@ class Fair(Admitting):
     title = "Fair"
     verb = ("Run", "Running", "run")
     icon = "priority"
+    without_value = "They all count as one tenant, so none of them passes another."
 
     per: Per
 
@@ -126,6 +131,7 @@ class Breaker(Admitting):
     title = "Circuit breaker"
     verb = ("Protect", "Protecting", "protected")
     icon = "retry"
+    without_value = "They all share one breaker, which holds all of them when it opens."
 
     failure_rate: Annotated[float, Field(ge=0.01, le=1)] | None = None
     min_attempts: Annotated[int, Field(ge=1, le=10_000)] | None = None
@@ -145,6 +151,8 @@ class Action:
     """A valid spec, for the error of `awa.create_rule`."""
     command_help: str | None
     """The help of `awa rule NAME`, which gets an option for each input. None if `cli.py` has it."""
+    button: str | None = None
+    """The label of the button that creates the rule, if the verb and "these jobs" won't do."""
     rank: int = 3
     """Of the rules that match a job, the lowest rank applies. If it admits jobs, all of them do."""
     change: str | None = None
@@ -204,6 +212,7 @@ _ACTIONS: Final = (
         spec=Fair,
         example='{"per": "tag:tenant"}',
         command_help=None,
+        button="Share the slots fairly",
         rank=5,
         is_watched=True,
         form=(("per", "Value that names a tenant", f"Such as {PER_EXAMPLES}."), _OBSERVE),
@@ -212,6 +221,7 @@ _ACTIONS: Final = (
         spec=Breaker,
         example='{}, with an optional "per", "failure_rate", "min_attempts" and "max_open_seconds"',
         command_help=None,
+        button="Add the circuit breaker",
         rank=4,
         is_watched=True,
         form=(
@@ -241,6 +251,7 @@ _ACTIONS: Final = (
         spec=KINDS["set_priority"],
         example='{"priority": 4}',
         command_help=None,
+        button="Change the priority of these jobs",
         change=_RELOCATE,
         is_done=_HAS_PRIORITY,
         form=(("priority", "New priority", "1 (first) to 4."),),

@@ -1,0 +1,189 @@
+"""The groups into which a rule's `per` splits the matching jobs, and the jobs that are in none."""
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass
+from difflib import SequenceMatcher
+from functools import partial
+from typing import Final
+
+from psycopg import sql
+from typing_extensions import TypedDict
+
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.errors import TooSlow
+from awa.core.fleet.gather import Databases, gather
+from awa.core.query.advising.listed_jobs import letters_and_digits
+from awa.core.query.filter import JobFilter
+from awa.core.query.finding.matches import COSTLY_SAMPLE_JOBS, Matches
+from awa.core.query.paths import is_internal
+from awa.core.query.redaction import copies
+from awa.core.query.redaction.masking import MASKED, Mask
+from awa.core.query.redaction.url_secrets import without_open_password
+from awa.core.query.rule_values import (
+    hide_with_prefix,
+    is_job_data,
+    is_per,
+    may_be_hidden,
+    value_label,
+)
+from awa.core.settings import Settings
+from awa.core.units.formatting import Bound, Count
+from awa.rules.defining.actions import Rule
+from awa.rules.defining.definitions import Admitting
+
+SHOWN_MAX_GROUPS: Final = 5
+# Each database of a fleet returns more groups than are shown, so that their sums are right.
+READ_MAX_GROUPS: Final = 100
+VALUE_MAX_CHARS: Final = 2_000
+EXAMPLE_MAX_JOBS: Final = 100
+PATH_MAX_LEVELS: Final = 4
+READ_MAX_KEYS: Final = 500
+SHOWN_MAX_KEYS: Final = 3
+SIMILAR_MIN_RATIO: Final = 0.75
+SIMILAR_MIN_CHARS: Final = 3
+# Rules are created in emergencies, so an estimate soon replaces the exact numbers.
+EXACT_TIME_SHARE: Final = 0.1
+_WAITING: Final = ("available", "scheduled", "retryable")
+_STARTED: Final = ("running", "completed")
+
+
+class RuleGroup(TypedDict):
+    """The waiting jobs that have the same value for a rule's `per`.
+
+    Attributes:
+        value: The value, or None for the jobs that have none.
+        jobs: The number of jobs.
+        exact: False if the number is an estimate, or if a database is missing.
+    """
+
+    value: str | None
+    jobs: int
+    exact: bool
+
+
+@dataclass(frozen=True, slots=True)
+class _Split:
+    """The rows of `rules/groups` in one database, and the keys of its jobs without a value."""
+
+    rows: list[Row]
+    is_exact: bool
+    keys: list[str]
+
+
+async def groups_of(
+    databases: Databases, rule: Rule, settings: Settings | None
+) -> tuple[list[RuleGroup], list[str]]:
+    """Return the largest groups of waiting jobs, and a warning if most jobs have no value.
+
+    If no job waits, the warning is about those that have started.
+    """
+    spec, job_filter = rule.spec, rule.filter
+    if not isinstance(spec, Admitting) or (per := spec.per) is None:
+        return [], []
+    try:
+        splits = await _splits(databases, per, job_filter, _WAITING)
+        groups = _largest(splits, is_whole=len(splits) == len(databases))
+        if not groups:
+            splits = await _splits(databases, per, job_filter, _STARTED)
+    except TooSlow:
+        return [], [f"Checking whether the jobs have a value for {per} would take too long."]
+    lacking = sum(row["jobs"] for split in splits for row in split.rows if row["value"] is None)
+    total = sum(split.rows[0]["population"] for split in splits if split.rows)
+    if 2 * lacking <= total:
+        return groups, []
+    jobs = "matching jobs" if groups else "matching jobs that have started"
+    bound: Bound = "exact" if all(split.is_exact for split in splits) else "about"
+    counts = " of ".join(Count(number, bound).words() for number in (lacking, total))
+    warning = f"Most {jobs} have no value for {per} ({counts}). {spec.without_value}"
+    mask = Mask.of((settings or Settings.from_env()).masked_keys)
+    keys = dict.fromkeys(key for split in splits for key in split.keys)
+    return groups, [warning + _advice(per, (key for key in keys if _is_usable(key, mask)))]
+
+
+async def _splits(
+    databases: Databases, per: str, job_filter: JobFilter, states: tuple[str, ...]
+) -> list[_Split]:
+    matches = Matches(
+        "rules/groups",
+        JobFilter.parse(job_filter.to_json() | {"states": list(states)}),
+        sql.SQL("j.id, ({}) AS value").format(run.statement("rules/value_of_job")),
+        {
+            "per": per,
+            "groups_max": READ_MAX_GROUPS,
+            "max_chars": VALUE_MAX_CHARS,
+            "examples_max": EXAMPLE_MAX_JOBS,
+        },
+        sample_jobs=COSTLY_SAMPLE_JOBS,
+        exact_max_jobs=COSTLY_SAMPLE_JOBS,
+        exact_time_share=EXACT_TIME_SHARE,
+    )
+
+    async def read(_: str, conn: Connection) -> _Split:
+        rows, is_exact = await matches.read(conn)
+        if is_job_data(per):
+            await _hide_secrets(conn, per, [row for row in rows if row["value"] is not None])
+        keys = []
+        if examples := next((row["examples"] for row in rows if row["value"] is None), None):
+            params = {"ids": examples, "depth": PATH_MAX_LEVELS, "limit": READ_MAX_KEYS}
+            keys = await copies.suggestible(conn, await run.rows(conn, "rules/keys", params))
+        return _Split(rows, is_exact, keys)
+
+    gathered = await gather(databases, read)
+    # One database's error must not hide the warning, least of all once the rule is in force.
+    return list((gathered if gathered.results else gathered.check()).results.values())
+
+
+async def _hide_secrets(conn: Connection, per: str, rows: list[Row]) -> None:
+    secrets = await copies.secrets_of(conn, (row["job_id"] for row in rows))
+    is_secret = may_be_hidden(per, secrets.mask)
+    for row in rows:
+        value = f"{without_open_password(row['value'])}…" if row["is_cut"] else row["value"]
+        hide = partial(secrets.hide, row["job_id"])
+        row["value"] = MASKED if is_secret else hide_with_prefix(per, value, hide)
+
+
+def _largest(splits: list[_Split], *, is_whole: bool) -> list[RuleGroup]:
+    jobs: Counter[int] = Counter()
+    values: dict[int, str | None] = {}
+    for row in (row for split in splits for row in split.rows):
+        jobs[row["value_key"]] += row["jobs"]
+        values[row["value_key"]] = row["value"]
+    is_exact = is_whole and all(split.is_exact for split in splits)
+    return [
+        RuleGroup(value=values[key], jobs=count, exact=is_exact)
+        for key, count in jobs.most_common(SHOWN_MAX_GROUPS)
+    ]
+
+
+def labelled(per: str, groups: list[RuleGroup]) -> list[tuple[str, Count]]:
+    """Return each group as a short name and its number of jobs."""
+    return [
+        (value_label(per, row["value"]), Count(row["jobs"], "exact" if row["exact"] else "about"))
+        for row in groups
+    ]
+
+
+def _is_usable(key: str, mask: Mask) -> bool:
+    """Return whether a rule accepts a key as its `per`."""
+    source, _, path = key.partition(":")
+    return is_per(key) and not is_internal(source, path) and not may_be_hidden(key, mask)
+
+
+def _advice(per: str, keys: Iterable[str]) -> str:
+    """Return a sentence with the keys that are most like `per`, or else with the most common."""
+    likeness = {key: _likeness(per, key) for key in keys if key != per}
+    similar = [key for key in likeness if likeness[key] >= SIMILAR_MIN_RATIO]
+    similar.sort(key=lambda key: -likeness[key])
+    if similar:
+        return f" Did you mean {' or '.join(similar[:SHOWN_MAX_KEYS])}?"
+    common = list(likeness)[:SHOWN_MAX_KEYS]
+    return f" Their most common keys: {', '.join(common)}." if common else ""
+
+
+def _likeness(*keys: str) -> float:
+    """Return 0 to 1 for two keys, whatever their sources. A part of a name counts as similar."""
+    short, long = sorted((letters_and_digits(key.partition(":")[2]) for key in keys), key=len)
+    is_part = len(short) >= SIMILAR_MIN_CHARS and short in long
+    return max(SequenceMatcher(None, short, long).ratio(), SIMILAR_MIN_RATIO if is_part else 0)
