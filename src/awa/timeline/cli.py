@@ -8,7 +8,8 @@ from awa.core.checks import PAGE_MAX_ROWS
 from awa.core.formats.files import written
 from awa.core.formats.tables import CSV, NDJSON, Format
 from awa.core.units.formatting import with_zone
-from awa.timeline import service
+from awa.timeline import runs, service
+from awa.timeline.runs import Run
 from awa.timeline.service import Event, EventFilter
 from awa.timeline.wording import TYPES, actor_words
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
@@ -17,6 +18,7 @@ from awa.toolkit.cli.session import Session, hiding_secrets, run
 from awa.toolkit.cli.values import wrong
 
 _TIMES: Final = "2h (ago), 09:00, yesterday 22:00, or a date and time"
+_EMPTY: Final = "No events found."
 _COLUMNS: Final = (
     Column("when", "WHEN"),
     Column("who", "WHO", elastic=True, wrap=True),
@@ -69,17 +71,26 @@ def events(
                     file.write(block)
             out.result({"file": output}, f"Exported the events to {output}.")
             return
-        rows, more = await service.page(databases, conditions, limit=limit, cursor=cursor)
+        if out.as_json:
+            rows, more = await service.page(databases, conditions, limit=limit, cursor=cursor)
+            out.page(rows, _COLUMNS, empty=_EMPTY, more=more)
+            return
+        listing = await runs.page(databases, conditions, limit=limit, cursor=cursor)
         bounds = (("From", conditions.since), ("Before", conditions.until))
         for words, at in bounds:
             if at is not None:
                 out.say(f"{words} {with_zone(at.astimezone())}.", style="dim")
-        out.page(
-            rows if out.as_json else [_line(event) for event in rows],
-            (DATABASE_COLUMN, *_COLUMNS) if session.is_fleet else _COLUMNS,
-            empty="No events found.",
-            more=more,
-        )
+        rows_shown = [
+            _run_row(line) if isinstance(line, Run) else _row(line) for line in listing.lines
+        ]
+        columns = (DATABASE_COLUMN, *_COLUMNS) if session.is_fleet else _COLUMNS
+        out.page(rows_shown, columns, empty=_EMPTY, more=listing.next_cursor)
+        if omitted := listing.jobs_omitted_before:
+            out.say(
+                f"This page leaves out any changes of single jobs before {short_time(omitted)}."
+            )
+        if any(isinstance(line, Run) for line in listing.lines):
+            out.say("To list each change of a single job, add --action job.", style="dim")
 
     run(context, work)
 
@@ -91,7 +102,13 @@ def _format_of(file: str) -> Format:
     return form
 
 
-def _line(event: Event) -> dict[str, Any]:
+def _run_row(folded: Run) -> dict[str, Any]:
+    description = f"{folded.description} since {short_time(folded.first_at)}"
+    summary: Event = folded.events[0] | {"description": description, "reason": folded.reason}
+    return _row(summary) | {"database": folded.databases}
+
+
+def _row(event: Event) -> dict[str, Any]:
     reason = f" (“{event['reason']}”)" if event["reason"] else ""
     return {
         "database": event.get("database"),

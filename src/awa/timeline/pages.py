@@ -5,8 +5,8 @@ from typing import Final
 from fastapi import APIRouter, Request, Response
 
 from awa.core.errors import ValidationError
-from awa.timeline import service
-from awa.timeline.service import Event, EventFilter
+from awa.timeline import runs
+from awa.timeline.service import EventFilter
 from awa.timeline.wording import TYPES, actor_words
 from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render
@@ -25,9 +25,8 @@ async def timeline(request: Request, cursor: str | None = None) -> Response:
     """Show the events that match the form."""
     texts = {name: request.query_params.get(name, "").strip() for name in FIELDS}
     filled = {name: text for name, text in texts.items() if text}
-    events: list[Event] = []
+    listing = runs.Listing()
     conditions = EventFilter()
-    more = None
     problems = {}
     try:
         conditions = EventFilter.parse(**filled)  # type: ignore[arg-type]
@@ -37,7 +36,7 @@ async def timeline(request: Request, cursor: str | None = None) -> Response:
             for problem in error.fields
         }
     else:
-        events, more = await service.page(
+        listing = await runs.page(
             target_of(request), conditions, limit=page_rows(request), cursor=cursor
         )
     return render(
@@ -49,8 +48,9 @@ async def timeline(request: Request, cursor: str | None = None) -> Response:
         conditions=conditions,
         problems=problems,
         actions={name: name or "anything" for name in ("", *TYPES, texts["action"])},
-        events=events,
+        lines=listing.lines,
+        jobs_omitted_before=listing.jobs_omitted_before,
         actor_words=actor_words,
         cursor=cursor,
-        next_cursor=more,
+        next_cursor=listing.next_cursor,
     )

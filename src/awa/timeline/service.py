@@ -115,14 +115,17 @@ async def page(
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
     complete: bool = False,
+    with_jobs: bool = True,
 ) -> tuple[list[Event], str | None]:
     """Return events, newest first, and the cursor of the next page.
 
     An unreachable database of a fleet is left out, or raises DatabaseError with `complete`.
+    `with_jobs` includes the changes of single jobs.
     """
     before = BY_TIME_AND_JOB.decode(cursor)
     max_rows = check_page(limit) + 1
-    parts = await gather(databases, lambda _, conn: _read(conn, conditions, max_rows, before))
+    read = partial(_read, conditions, max_rows, before, with_jobs=with_jobs)
+    parts = await gather(databases, lambda _, conn: read(conn))
     events: list[Event] = [
         {**event, "database": name} if name else event
         for name, part in (parts.check().check_all() if complete else parts.check()).results.items()
@@ -130,6 +133,11 @@ async def page(
     ]
     events.sort(key=_position, reverse=True)
     return merge.listed(BY_TIME_AND_JOB.page(events, limit, _position), parts)
+
+
+def cursor_after(event: Event) -> str:
+    """Return the cursor of the page that follows an event."""
+    return BY_TIME_AND_JOB.encode(_position(event))
 
 
 async def export(
@@ -168,14 +176,16 @@ async def marks(
 
 
 async def _read(
-    conn: Connection,
     conditions: EventFilter,
     max_rows: int,
-    before: tuple[datetime, int] | None = None,
+    before: tuple[datetime, int] | None,
+    conn: Connection,
+    *,
+    with_jobs: bool,
 ) -> list[Event]:
     params: Row = {name: getattr(conditions, name) for name in EventFilter.__slots__}
     params["before_at"], params["before_id"] = before or (None, None)
-    with_jobs = (conditions.action or "job").startswith("job")
+    with_jobs = with_jobs and (conditions.action or "job").startswith("job")
     params |= {"max_rows": max_rows, "with_jobs": with_jobs}
     return await _events(conn, "timeline/list", params)
 

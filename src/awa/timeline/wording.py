@@ -1,5 +1,6 @@
 """Describe an event in a sentence."""
 
+from collections import Counter
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -88,6 +89,15 @@ ACTIONS: Final = {
     "database.outage": "The database is back after an outage",
     "task.revoked": "Revoked Celery tasks that had no waiting job, or by their stamps",
 }
+_JOB_CHANGES: Final = {
+    "job.cancelled": "cancellation",
+    "job.retried": "retry",
+    "job.moved": "move",
+    "job.reprioritised": "priority change",
+    "job.rescheduled": "time change",
+    "job.signalled": "signal",
+    "job.edited": "edit",
+}
 TYPES: Final = tuple(dict.fromkeys(action.partition(".")[0] for action in ACTIONS))
 SHORT_ID_CHARS: Final = 8
 
@@ -103,6 +113,21 @@ def describe(action: str, subject: str, details: Mapping[str, Any]) -> str:
     if action in _MANY_SCHEDULES_VERBS:
         return _of_many_schedules(_MANY_SCHEDULES_VERBS[action], subject, details)
     return ": ".join(filter(None, (ACTIONS[action].format(subject), _details(action, details))))
+
+
+def is_of_job(action: str) -> bool:
+    """Return whether an action is the change of a single job."""
+    return action.startswith("job.")
+
+
+def run_words(actions: Counter[str]) -> str:
+    """Return "990 cancellations and 10 retries of single jobs"."""
+    *first, last = (
+        quantity(count, _JOB_CHANGES.get(action, f"{action} event"))
+        for action, count in actions.most_common()
+    )
+    listed = f"{', '.join(first)} and {last}" if first else last
+    return f"{listed} of single jobs"
 
 
 def actor_words(event: Mapping[str, Any]) -> str:
