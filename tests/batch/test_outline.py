@@ -1,16 +1,22 @@
-"""A preview leads with its consequences, in the terminal and in the console."""
+"""A preview ends with its warnings and its summary, in the terminal and in the console."""
 
 import asyncio
 import re
+from io import StringIO
 
 import pytest
 
 from awa.batch import wording
+from awa.batch.cli.preview import preview_page
+from awa.batch.continuing.continuation import preview_continuation
 from awa.batch.kinds import KINDS
 from awa.batch.previewing.outline import outline, with_fixed_search
 from awa.batch.previewing.preview import preview
+from awa.batch.undoing.undo import preview_undo
+from awa.core.warning_codes import Code, having
 from awa.dead_letters import service as dead_letters
-from tests.batch.kit import add_jobs, add_scheduled, operate, undone
+from awa.toolkit.cli.output import Output
+from tests.batch.kit import WORK, add_jobs, add_scheduled, operate, undone
 from tests.fixtures.failures import fail
 
 NEW = "/operations/new"
@@ -23,27 +29,54 @@ DESTINATIONS = [
 
 
 @pytest.mark.parametrize(("op_kind", "field"), DESTINATIONS)
-def test_first_sentence_says_that_jobs_move_to_a_destination(op_kind, field):
+def test_summary_says_that_jobs_move_to_a_destination(op_kind, field):
     assert re.search(r"moved? to .*there", wording.prediction(op_kind, {field: "there"}))
 
 
-def test_terminal_shows_warnings_and_what_is_left_out_before_the_sample(awa):
+def test_terminal_shows_the_details_and_then_the_warnings_and_the_summary(awa):
     for queue in ("a", "a", "b"):
         awa("enqueue", "--kind", "k", "--queue", queue)
     awa("queue", "pause", "b")
     out = awa("bulk", "move", "kind:k", "--to", "b", "--preview").out
-    parts = ("2 jobs would be moved from a to b.", "is paused", "1 job already has", "First jobs")
+    parts = ("First jobs", "1 job already has", "is paused", "2 jobs would be moved from a to b.")
     places = [out.index(part) for part in parts]
     assert places == sorted(places)
 
 
-async def test_console_shows_warnings_and_the_button_before_the_sample(console, conn):
+async def test_console_shows_the_details_and_then_the_warnings_and_the_summary(console, conn):
     await add_jobs(conn, 2, queue="a")
     await add_jobs(conn, 1, queue="b")
     page = await console.get(f"{NEW}?q=kind:work&op_kind=move_queue&move_queue.queue=b&check=1")
-    parts = ("2 jobs will be", "has no worker", "1 job already has", "Move 2 jobs", "first jobs")
+    parts = ("Kind and", "1 job already has", "has no worker", "2 jobs will be", "Move 2 jobs")
     places = [page.one(id="check").text.index(part) for part in parts]
     assert places == sorted(places)
+
+
+async def test_routine_remark_is_outside_the_warnings_but_stays_in_the_list(
+    console, conn, client, runner
+):
+    await add_jobs(conn, 2)
+    move = await operate(conn, runner, "move_queue", {"queue": "slow"}, WORK, max_jobs=1)
+    await client.pause_queue("default")
+    for step, read in (("undo", preview_undo), ("continue", preview_continuation)):
+        seen = await read(conn, move["id"])
+        (remark,) = having(seen["warnings"], Code.ROUTINE)
+        page = await console.get(f"/operations/{move['id']}/{step}")
+        assert page.one(id="remarks").text == remark
+        assert remark not in page.one(id="warnings").text
+        before, _, after = (
+            Output(file=StringIO()).as_text(preview_page(seen)).partition("Warnings:")
+        )
+        assert (remark in before, "paused" in after) == (True, True)
+        assert " would be " in after.strip().splitlines()[-1]
+
+
+async def test_undo_that_can_change_the_order_of_a_key_is_a_warning(conn, client, runner):
+    await client.insert({}, kind="work", ordering_key="acme")
+    move = await operate(conn, runner, "move_queue", {"queue": "slow"}, WORK)
+    shown = outline(await preview_undo(conn, move["id"]))
+    assert shown.remarks == []
+    assert Code.EFFECT_OF_KIND in [note.code for note in shown.warnings]
 
 
 async def test_changes_are_grouped_and_those_without_an_undo_are_set_apart(console):

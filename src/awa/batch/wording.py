@@ -20,6 +20,7 @@ from awa.core.errors import ValidationError
 from awa.core.query.searching import search_text
 from awa.core.states import JobState
 from awa.core.units.formatting import format_span, quantity
+from awa.core.warning_codes import Code, Coded
 
 _REASONS: Final = {
     "claimed": "already running",
@@ -260,7 +261,7 @@ def continuation(operation_id: object, options: Mapping[str, Any], *, in_fleet: 
     ]
     *first, last = filter(None, settings)
     listed = f"{', '.join(first)} and {last}" if first else last
-    return f"This continues operation {str(operation_id)[:8]}, with {listed}."
+    return Coded(Code.ROUTINE, f"This continues operation {str(operation_id)[:8]}, with {listed}.")
 
 
 def selection(operation: Operation) -> str:

@@ -38,6 +38,7 @@ class Code(Enum):
 
     # The effects of the change
     EFFECT_OF_KIND = auto()
+    ROUTINE = auto()  # true of almost every such operation, and no reason to hesitate
     HANDLERS_GO_ON = auto()
     CONSEQUENCE = auto()
     SAMPLED = auto()

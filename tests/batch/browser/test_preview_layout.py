@@ -33,6 +33,16 @@ async def test_choice_collapses_and_can_be_opened_again(site, page):
     await expect(cards).to_have_count(1)
 
 
+async def test_sample_is_short_until_the_operator_asks_for_more(site, page):
+    await site.enqueue(12, queue="email")
+    await visit(page, "operations/new?q=queue:email&check=1&op_kind=cancel")
+    rows = page.locator(".sample tbody tr:visible")
+    await expect(rows).to_have_count(3)
+    await page.locator("#more-details").check()
+    await expect(rows).to_have_count(10)
+    await expect(page.locator("#go")).to_be_visible()
+
+
 async def test_sentence_warnings_and_button_fit_one_screen(site, page):
     await site.enqueue(1_001, queue="email")
     await site.enqueue(2, queue="email", tags=["acme"], metadata={"celery": {"group": "g"}})

@@ -141,9 +141,9 @@ def test_person_is_offered_the_jobs_that_are_left(
     assert questions[-1].endswith("Change the 9 that are left?")
 
 
-def test_headline_counts_the_jobs_of_the_plan(awa: Awa) -> None:
+def test_summary_counts_the_jobs_of_the_plan(awa: Awa) -> None:
     token = token_of(awa)
     enqueue(awa, 20)
     ran = awa("batch-ops", "submit", *MOVE, "--yes", "--plan", token)
-    assert (ran.code, ran.out.split()[0]) == (0, "30")
+    assert (ran.code, "\n30 jobs would be" in ran.out) == (0, True)
     assert "20 jobs arrived after" in ran.out

@@ -41,7 +41,7 @@ async def approve(
             "needs approval": f"because {request['why']}",
         }
         breakdown = breakdown_lines(request["breakdown"] or {})
-        out.show(Group(Text(approval.title(row), "bold"), fields_table(facts), *breakdown))
+        out.show(Group(*breakdown, fields_table(facts), Text(approval.title(row), "bold")))
         if out.can_ask and not yes:
             confirm(out, "Approve?")
     row = await session.call(service.approve, row["id"], reason=reason)

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from io import StringIO
+from itertools import chain
 
 from rich.console import Group, RenderableType
 from rich.table import Table
@@ -21,32 +22,48 @@ from awa.toolkit.cli.preview import breakdown_lines, sample_lines
 from awa.toolkit.hints import mentions_command, split_command
 
 
-def preview_page(preview: Preview, max_jobs: int | None = None) -> RenderableType:
-    """Show the preview of an operation or an undo."""
+def preview_page(
+    preview: Preview, max_jobs: int | None = None, remarks: Sequence[str] = ()
+) -> RenderableType:
+    """Show the preview of an operation or an undo. Its summary is the last line."""
+    return Group(*chain(*_sections(preview, max_jobs, remarks)))
+
+
+def preview_text(preview: Preview) -> str:
+    """Return the preview for a log or a message. No question follows, so the summary leads."""
+    return Output(file=StringIO()).as_text(Group(*chain(*reversed(_sections(preview)))))
+
+
+def outline_lines(lead: Outline) -> list[RenderableType]:
+    """Show everything above the summary of a preview."""
+    return list(chain(*_outline_sections(lead)))
+
+
+def _sections(
+    preview: Preview, max_jobs: int | None = None, remarks: Sequence[str] = ()
+) -> list[list[RenderableType]]:
+    """Return the parts of a preview, with the most important one last."""
     lead = outline(with_limit(preview, max_jobs))
+    more_remarks = map(Note, [*remarks, *_duration(preview["estimate"])])
+    lead = replace(lead, remarks=[*lead.remarks, *more_remarks])
     result = wording.prediction(preview["op_kind"], preview["spec"])
     if preview["op_kind"] == "move_queue" and [m["jobs"] for m in preview["moves"]] == [lead.jobs]:
         route, *facts = lead.facts
         result = MoveQueue.parse(preview["spec"]).result_from(route.now)
         lead = replace(lead, facts=facts)
     share = f"{max_jobs:,} of " if max_jobs and max_jobs < lead.jobs else ""
-    headline = Text(f"{share}{quantity(lead.jobs)} would be {result}.", style="bold")
-    return Group(headline, *outline_lines(lead), *_duration(preview["estimate"]))
+    summary = Text(f"{share}{quantity(lead.jobs)} would be {result}.", style="bold")
+    return [*_outline_sections(lead), [summary]]
 
 
-def preview_text(preview: Preview) -> str:
-    """Return the preview as the command prints it into a file."""
-    return Output(file=StringIO()).as_text(preview_page(preview))
-
-
-def outline_lines(lead: Outline) -> list[RenderableType]:
-    """Show everything below the first sentence of a preview."""
+def _outline_sections(lead: Outline) -> list[list[RenderableType]]:
     return [
-        *_comparison(lead.facts),
-        *_notes("Warnings:", lead.warnings, "To leave these jobs out", "yellow"),
-        *_notes("Left out:", lead.left_out, "To change only these jobs", ""),
-        *breakdown_lines(lead.breakdown),
-        *sample_lines(lead.sample),
+        sample_lines(lead.sample),
+        breakdown_lines(lead.breakdown),
+        _comparison(lead.facts),
+        [Text(remark.text, "dim") for remark in lead.remarks],
+        _notes("Left out:", lead.left_out, "To change only these jobs", ""),
+        _notes("Warnings:", lead.warnings, "To leave these jobs out", "yellow"),
     ]
 
 
@@ -89,8 +106,8 @@ def _item(bullet: str, text: Text) -> RenderableType:
     return table
 
 
-def _duration(estimate: Estimate) -> list[Text]:
+def _duration(estimate: Estimate) -> list[str]:
     """Mention the duration if it is noticeable, and isn't a guess."""
     if not is_founded(estimate) or estimate["duration_s"] < 1:
         return []
-    return [Text(f"It takes about {format_span(estimate['duration_s'])}.", style="dim")]
+    return [f"It takes about {format_span(estimate['duration_s'])}."]

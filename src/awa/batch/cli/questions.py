@@ -34,8 +34,24 @@ def ask(
     turn: TurnChoice,
 ) -> str | None:
     """Show a preview, ask for confirmation, and return its plan token. Raises NotConfirmed."""
-    out.show(preview_page(turn.to_show(preview), max_jobs))
-    _confirm(out, preview, planned, max_jobs, hold, turn=turn)
+    jobs = jobs_to_change(preview)
+    proposes_hold = hold is not None and hold.is_proposed
+    has_turn = turn.applies_to(preview)
+    remarks = [NOTICE] if jobs and proposes_hold and not has_turn else []
+    out.show(preview_page(turn.to_show(preview), max_jobs, remarks))
+    kind = KINDS.get(preview["op_kind"])
+    if not (jobs or preview.get("unreachable") or (kind and kind.erases_records)):
+        out.say("There is nothing to change, so nothing was submitted.")
+        raise NothingToChange
+    jobs = min(jobs, max_jobs or jobs)
+    if has_turn:  # its answer changes the summary
+        turn.ask(out, preview)
+        if proposes_hold and turn.options().get("hold_jobs", True):
+            out.say(NOTICE_FOR_THE_REST if turn.leaves_jobs else NOTICE)
+        result = wording.prediction(preview["op_kind"], preview["spec"])
+        out.say(f"Up to {quantity(jobs)} would be {result}.", style="bold")
+    question = (planned and offer_remaining(planned, jobs)) or "Submit"
+    confirm(out, f"{question}?")
     return preview["plan_token"]
 
 
@@ -58,9 +74,9 @@ async def ask_separately(
     more = jobs_to_change(full_preview) - jobs_to_change(others)
     if more <= 0 or not jobs_to_change(others):
         return ask(out, full_preview, None, max_jobs, hold, turn=turn), []
-    out.show(preview_page(turn.to_show(others), max_jobs))
-    out.warn([f"The search also matches {quantity(more)} that you will be asked about next."])
-    _confirm(out, others, None, max_jobs, hold, turn=turn)
+    announcement = f"The search also matches {quantity(more)} that you will be asked about next."
+    announced = others | {"warnings": [*others["warnings"], announcement]}
+    ask(out, announced, None, max_jobs, hold, turn=turn)
     shown_warnings = outline(others).warnings
     warnings = [note for note in outline(full_preview).warnings if note not in shown_warnings]
     out.say(f"\nWith {quantity(more, 'more job')}:", style="yellow")
@@ -75,38 +91,14 @@ async def ask_separately(
     return full_preview["plan_token"], []
 
 
-def _confirm(
-    out: Output,
-    preview: Preview,
-    planned: Count | None,
-    max_jobs: int | None,
-    hold: HoldChoice | None,
-    *,
-    turn: TurnChoice,
-) -> None:
-    jobs = jobs_to_change(preview)
-    kind = KINDS.get(preview["op_kind"])
-    if not (jobs or preview.get("unreachable") or (kind and kind.erases_records)):
-        out.say("There is nothing to change, so nothing was submitted.")
-        raise NothingToChange
-    jobs = min(jobs, max_jobs or jobs)
-    result = wording.prediction(preview["op_kind"], preview["spec"])
-    question = (planned and offer_remaining(planned, jobs)) or "Submit"
-    turn.ask(out, preview)
-    if hold and hold.is_proposed and turn.options().get("hold_jobs", True):
-        out.say(NOTICE_FOR_THE_REST if turn.leaves_jobs else NOTICE)
-    number = f"Up to {quantity(jobs)}" if turn.rivals else quantity(jobs)
-    confirm(out, f"{number} will be {result}. {question}?")
-
-
 def within(planned: Count | None, preview: Preview) -> Preview:
     """Return a new preview with the totals of the plan, if more jobs match by now."""
     if planned is None or preview["total_matched"] <= planned.jobs:
         return preview
     warning = Coded(
         Code.LATER_ARRIVALS,
-        f"{preview['total_matched']:,} jobs match now, and are shown below. The plan leaves out "
-        "those that arrived after its preview, but not those that were running.",
+        f"{preview['total_matched']:,} jobs match now, and the details describe them all. The "
+        "plan leaves out those that arrived after its preview, but not those that were running.",
     )
     return preview | {
         "total_matched": planned.jobs,

@@ -24,6 +24,10 @@ class TurnChoice:
         """Return the preview as it is shown above the question."""
         return preview if self.is_scheduled else turns.beside_question(preview)
 
+    def applies_to(self, preview: Preview) -> bool:
+        """Return whether the operator has chosen a turn, or will be asked for one."""
+        return self.rivals is not None or not (self.is_scheduled or Rivals.of(preview) is None)
+
     def ask(self, out: Output, preview: Preview) -> None:
         """Ask if the preview calls for it. Raises NotConfirmed without an answer."""
         rivals = None if self.is_scheduled else Rivals.of(preview)

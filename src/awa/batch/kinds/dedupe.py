@@ -14,6 +14,7 @@ from awa.core.pydantic_errors import checked_by
 from awa.core.query.paths import NESTED
 from awa.core.query.redaction.masking import hidden_from_filters
 from awa.core.query.rule_values import PER_EXAMPLES, check_per, is_hidden, may_name_hidden_key
+from awa.core.warning_codes import Code, Coded
 
 ALL_ARGS: Final = "args"
 _NESTED: Final = f"{NESTED}:"
@@ -44,9 +45,10 @@ class Dedupe(Kind):
     has_noops = False
     leads_to_runs = False
     holds_by_default = True
-    fleet_warning = (
+    fleet_warning = Coded(
+        Code.ROUTINE,
         "Each database is searched on its own, and keeps one job for each value. Jobs in "
-        "different databases are never duplicates."
+        "different databases are never duplicates.",
     )
 
     per: Annotated[str, checked_by(_check_per)] = Field(

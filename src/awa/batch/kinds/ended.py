@@ -26,6 +26,7 @@ from awa.core.pydantic_errors import checked_by
 from awa.core.query.filter import Moment
 from awa.core.states import JobState
 from awa.core.units.formatting import with_zone
+from awa.core.warning_codes import Code, Coded
 
 
 class EndedKind(Kind):
@@ -159,7 +160,7 @@ class Discard(EndedKind):
             "Older copies of the arguments, responses to callbacks and what operations have stored "
             "remain until their retention ends. To remove a person's data, use erase."
         )
-        return [*super().warnings(), retained_data]
+        return [*super().warnings(), Coded(Code.ROUTINE, retained_data)]
 
     def target(self) -> str:
         return "permanently"

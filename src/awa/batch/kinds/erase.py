@@ -8,6 +8,7 @@ from awa.batch.kinds.effects import Effect, values
 from awa.batch.kinds.sources import EVERYTHING
 from awa.core.states import JobState
 from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, Coded
 
 NAMED_MAX_JOBS: Final = 10
 
@@ -54,7 +55,7 @@ class Erase(Kind):
             "The reason is kept, so write no personal data into it. Retired schedules that match "
             "are removed. Backups, logs and other schedules don't change."
         )
-        return [*super().warnings(), records, retained_data]
+        return [*super().warnings(), Coded(Code.ROUTINE, records), retained_data]
 
     async def findings(self, read: Read) -> list[str]:
         (counts,) = await read("kinds/erased_records")

@@ -87,17 +87,17 @@ class Retry(Kind):
     max_attempts: MaxAttempts | None = Field(
         default=None,
         title="New maximum number of attempts",
-        description="Leave it empty to keep it. Each job gets at least one more attempt.",
+        description="Each job gets at least one more attempt.",
         examples=[5],
     )
     spread_seconds: Spread | None = spread_field("Leave it empty to retry all jobs at once.")
     queue: QueueName | None = Field(
-        default=None, title="New queue", description="Leave it empty to keep each job's queue."
+        default=None, title="New queue", description="By default, unchanged."
     )
     priority: Priority | None = Field(
         default=None,
         title="New priority",
-        description="Leave it empty to keep each job's priority.",
+        description="By default, unchanged.",
     )
     available: bool | None = Field(
         default=None,

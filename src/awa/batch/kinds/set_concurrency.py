@@ -11,6 +11,7 @@ from awa.batch.kinds.effects import Effect, values
 from awa.batch.kinds.sources import UNDONE_WAITING_EDITS
 from awa.core.checks import check_concurrency_limit
 from awa.core.pydantic_errors import checked_by
+from awa.core.warning_codes import Code, Coded
 
 NO_LIMIT: Final = "none"
 DIGITS_MAX_COUNT: Final = 9
@@ -65,7 +66,9 @@ class SetConcurrency(EditingKind):
         return f"the concurrency limit {self.limit}" if self.limit else "unlimited concurrency"
 
     def warnings(self) -> list[str]:
-        new = "New jobs still get the key and the limit that their task declares."
+        new = Coded(
+            Code.ROUTINE, "New jobs still get the key and the limit that their task declares."
+        )
         freed = "Without their key, these jobs can all run at once, also beside a job that has it."
         return [new] if self.limit else [freed, new]
 

@@ -17,6 +17,7 @@ from awa.core.errors import nearest
 from awa.core.pydantic_errors import checked_by
 from awa.core.states import WAITING_STATES, JobState
 from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, Coded
 
 NAMED_MAX_COUNT: Final = 5
 
@@ -56,7 +57,8 @@ class SetKind(EditingKind):
         return f"to {self.kind}"
 
     def warnings(self) -> list[str]:
-        return ["The jobs keep their queue and their options, whatever the new task declares."]
+        kept = "The jobs keep their queue and their options, whatever the new task declares."
+        return [Coded(Code.ROUTINE, kept)]
 
     async def findings(self, read: Read) -> list[str]:
         (counts,) = await read("kinds/renamed_kinds")

@@ -15,6 +15,7 @@ from awa.batch.kinds.effects import Effect, values
 from awa.batch.kinds.sources import JobSource
 from awa.core.errors import invalid_field
 from awa.core.pydantic_errors import checked_by
+from awa.core.warning_codes import Code, Coded
 
 
 def check_undoable(name: object) -> str:
@@ -91,7 +92,9 @@ class Undo(Kind):
     def warnings(self) -> list[str]:
         if not get(self.op_kind).undo_moves_jobs:
             return []
-        return ["Restored jobs that are available go to the end of their queue."]
+        return [
+            Coded(Code.ROUTINE, "Restored jobs that are available go to the end of their queue.")
+        ]
 
     def params(self) -> dict[str, Any]:
         return {"undo_of": UUID(self.operation_id)}

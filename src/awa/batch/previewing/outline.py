@@ -1,4 +1,4 @@
-"""The readable summary of a preview: the changes, the warnings, and the jobs that are left out.
+"""The readable summary of a preview: its changes, warnings and remarks, and the jobs left out.
 
 The console and the terminal show the same outline, for operations, undos and rules.
 
@@ -29,6 +29,8 @@ _SHOWN_APART: Final = (
     Code.UNCHECKED_JOBS,
     Code.UNCOUNTED_STATES,
 )
+# Operators stop reading a box of warnings that is never empty.
+_REMARKS: Final = (Code.ROUTINE, Code.SAMPLED, Code.RECORD_SIZE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +64,8 @@ class Outline:
     sample: Sequence[dict[str, Any]] = ()
     has_uncounted: bool = False
     """Whether more jobs may be left out than were counted."""
+    remarks: Sequence[Note] = ()
+    """The preview's warnings that are routine, and are shown quietly."""
 
 
 def outline(preview: Mapping[str, Any]) -> Outline:
@@ -72,7 +76,7 @@ def outline(preview: Mapping[str, Any]) -> Outline:
     warnings = [
         Note(tied["text"], tied["without"]) for tied in consequences if not tied["skip_reason"]
     ]
-    warnings += map(Note, without(preview["warnings"], *_SHOWN_APART))
+    warnings += map(Note, without(preview["warnings"], *_SHOWN_APART, *_REMARKS))
     warnings += [
         Note(f"{name} can't be reached, so its jobs aren't counted.{_for_later(preview)}")
         for name in preview.get("unreachable", ())
@@ -92,6 +96,7 @@ def outline(preview: Mapping[str, Any]) -> Outline:
         ({"database": databases} if databases else {}) | facts.breakdown(labelled),
         facts.sample(labelled),
         has_uncounted=bool(preview.get("uncounted_states")),
+        remarks=[Note(text) for text in having(preview["warnings"], *_REMARKS)],
     )
 
 

@@ -173,7 +173,8 @@ class JobAdmin(_Pages):
             command = form.spec.command(plan["total_matched"])
             idempotency_key = uuid4()  # sending the form twice submits one operation
             page |= {"preview": plan, "command": command, "key": idempotency_key}
-            page["facts"] = preview_outline(plan).facts
+            outline = preview_outline(plan)
+            page |= {"facts": outline.facts, "remarks": [note.text for note in outline.remarks]}
             page["sample"] = _with_arguments(plan["sample"])
         return self._render(request, "operation", kind.title, about=kind.__doc__, **page)
 

@@ -58,7 +58,7 @@ def sample_lines(sample: Sequence[dict[str, Any]]) -> list[RenderableType]:
         rows, columns = _beside_kept(rows, columns)
     else:
         rows, columns = _old_and_new(rows, columns)
-    changes = [StoredText(f"  {row['id']}: {line}") for row in rows for line in _changes(row)]
+    changes = _change_lines(rows)
     if "args" in rows[0]:
         columns = (*columns, Column("args", "ARGS", elastic=True))
         rows = [row | {"args": brief(row["args"])} for row in rows]
@@ -120,6 +120,15 @@ class _Sample:
                 table = rows_table(self.rows, columns, width=width)
         uncropped = options.update_width((table.width or 0) + INDENT)
         yield from console.render(Padding(table, (0, 0, 0, INDENT)), uncropped)
+
+
+def _change_lines(jobs: Sequence[Mapping[str, Any]]) -> list[StoredText]:
+    """Show each change once, after the IDs of its jobs."""
+    ids_by_change: dict[str, list[str]] = {}
+    for job in jobs:
+        for change in _changes(job):
+            ids_by_change.setdefault(change, []).append(str(job["id"]))
+    return [StoredText(f"  {', '.join(ids)}: {change}") for change, ids in ids_by_change.items()]
 
 
 def _changes(job: Mapping[str, Any]) -> Iterator[str]:
