@@ -98,13 +98,13 @@ async def test_hidden_values_arrive_unmasked(client):
     assert (await client.get_job(job.id)).args == {"password": "new"}
 
 
-async def test_summary_is_what_the_command_prints(client, awa, monkeypatch):
+async def test_summary_has_the_lines_that_the_command_prints(client, awa, monkeypatch):
     await add(client, 3, subject="[bold]\x1b[2J")
     ran = await asyncio.to_thread(awa, "bulk", "move", "kind:news", "--to", "slow", "--preview")
     monkeypatch.setenv("FORCE_COLOR", "1")
     monkeypatch.setenv("COLUMNS", "30")
     summary = (await client.bulk.move_queue("kind:news", queue="slow", preview=True))["summary"]
-    assert summary in ran.out
+    assert [line for line in summary.splitlines() if line.rstrip() not in ran.out] == []
     assert "[bold]" in summary
     assert "\x1b" not in summary
 

@@ -87,7 +87,8 @@ async def test_new_values_of_arguments_stay_out_of_urls(conn: Conn, console: Vis
 async def test_only_arguments_are_shortened(conn: Conn) -> None:
     await add_jobs(conn, 1, kind="send_the_monthly_invoice_mail", args={"text": "x" * 200})
     seen = await preview(conn, "erase", {"queue": "default"}, {})
-    *cells, args = printed(preview_page(seen), 80).splitlines()[-1].split(maxsplit=5)
+    _title, _header, row, *_ = printed(preview_page(seen), 80).splitlines()
+    *cells, args = row.split(maxsplit=5)
     assert cells[1:] == ["send_the_monthly_invoice_mail", "available", "->", "deleted"]
     assert "…" in args
 
