@@ -40,7 +40,7 @@ from awa.core.query.recorded_changes import RecordedChange
 from awa.core.states import JobState
 from awa.core.tasks.prepare import Draft, NewJob, complete_options, prepare, prepare_many, task_of
 from awa.core.tasks.task import Tasks
-from awa.core.units.formatting import quantity
+from awa.core.units.formatting import exact_time, quantity
 from awa.jobs.any_connection import naming_missing_role, read_job
 
 _NOT_OPTIONS: Final = ("args", "task_options")
@@ -226,7 +226,7 @@ async def reschedule_job(
         locked = await engine.lock_waiting(conn, [job_id])
         return bool(locked) and _relocated(await engine.reschedule(conn, locked, due))
 
-    change = RecordedChange("rescheduled", f"to {due:%Y-%m-%d %H:%M} UTC")
+    change = RecordedChange("rescheduled", f"to {exact_time(due)}")
     spec = {"run_at": due}
     async with _warning(conn, job_id, "reschedule", spec, warn):
         return await _change(conn, job_id, change, actor, waiting, sets=spec)

@@ -91,6 +91,7 @@ ACTIONS: Final = {
 }
 _JOB_CHANGES: Final = {
     "job.cancelled": "cancellation",
+    "job.cancelled_again": "repeated cancellation",
     "job.retried": "retry",
     "job.moved": "move",
     "job.reprioritised": "priority change",

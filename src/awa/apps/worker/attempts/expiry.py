@@ -16,7 +16,7 @@ from awa.core.errors import ValidationError
 from awa.core.job import RESUMES_KEY
 from awa.core.options import EXPIRES_KEY, check_expires
 from awa.core.outcome import Cancel, TerminalError
-from awa.core.units.formatting import format_span
+from awa.core.units.formatting import exact_span
 
 # A job with one of these keys in its metadata continues its work after a wait.
 STARTED_KEYS: Final = frozenset({RESULT_KEY, AWAITS_KEY})
@@ -50,7 +50,7 @@ def refuse_expired(attempt: Attempt) -> None:
     if now_s >= limit_s:
         _remove_limit(attempt)
         when = (
-            f"{format_span(limit)} after it was enqueued"
+            f"{exact_span(limit)} after it was enqueued"
             if isinstance(limit, float)
             else f"at {limit.isoformat()}"
         )
