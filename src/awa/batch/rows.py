@@ -121,6 +121,9 @@ class OperationSummary(Result):
     last_error: str | None
     runner_instance: UUID | None
     retention_until: datetime | None
+    undo_until: Annotated[
+        datetime | None, "when its record, or the first job that it has ended, is deleted"
+    ]
     updated_at: datetime
     undo_of: Annotated[UUID | None, "the operation that this one undoes"]
     continues: Annotated[UUID | None, "the operation whose remaining jobs this one changes"]
@@ -173,6 +176,9 @@ class Operation(OperationSummary):
         updated_at: When its record last changed.
         finalized_at: When it ended.
         retention_until: When its record is deleted, after which it can't be undone.
+        undo_until: Until when it can be undone. For a cancellation, that is when its first job is
+            deleted. None while it is active, if there is nothing to undo, or if a rule or an
+            older release has written its record.
         reason: Why it was submitted.
         priority: Its priority among other operations, from 1 (first) to 4 (last).
         max_rows_per_second: Its rate limit in jobs per second.

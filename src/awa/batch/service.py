@@ -247,10 +247,12 @@ def is_followed(operation: Operation) -> bool:
     return operation["op_kind"] not in KINDS_WITHOUT_RUNS
 
 
-async def fates(target: Target, operation: Operation) -> Since:
+async def fates(target: Target, operation: Operation, unretried: str = "failed") -> Since:
     """Return what became of the jobs that an operation changed. Raises `TooSlow`."""
     databases = only(as_databases(target), parts_of(operation))
-    results = list((await each(databases, lambda conn: since(conn, operation["id"]))).values())
+    results = list(
+        (await each(databases, lambda conn: since(conn, operation["id"], unretried))).values()
+    )
     causes = [
         same[0]
         | {"jobs": formatting.total(cause["jobs"] for cause in same)}

@@ -11,6 +11,7 @@ import pytest
 from playwright.async_api import Page, expect
 
 import awa
+from awa.toolkit.console.pages import TYPED_ABOVE_JOBS
 from tests.fixtures.site import Site
 from tests.fixtures.steps import follow
 from tests.fixtures.waiting import eventually
@@ -111,6 +112,43 @@ async def solve(site: Site, operator: Console | CommandLine, jobs: int) -> None:
 
     await operator.bulk("erase", 'args:{"customer":1}')
     assert (await site.count(), await site.count(queue="backlog")) == (half, half)
+
+
+@pytest.mark.slow
+async def test_repair_with_a_paced_retry_takes_ten_actions(site: Site, page: Page) -> None:
+    @site.client.task(dict, kind="upload")
+    async def upload(job: awa.Job[dict[str, Any]]) -> None:
+        if job.args["bucket"] != "invoices":
+            raise awa.TerminalError("HTTP 404")
+
+    async def count_reaches(state: str) -> None:
+        async def is_reached() -> bool:
+            return await site.count(state=state) == jobs
+
+        await eventually(is_reached)
+
+    jobs = TYPED_ABOVE_JOBS + 1  # so that both confirmations take an action more
+    await site.enqueue(jobs, kind="upload", queue="live", args={"bucket": "invocies"})
+    await site.work(("live", 50))
+    await count_reaches("failed")
+    await visit(page, "")
+
+    cause = page.locator(".causes li").first
+    await cause.locator("summary").click()  # 1
+    await shoot(page, "repair-menu")
+    await follow(page, cause.locator("a[href*=edit_args]"))  # 2
+    await page.locator("[name='edit_args.set']").fill("bucket=invoices")  # 3
+    await follow(page, page.locator("button[name=check]"))  # 4
+    await page.locator("[name=typed]").fill(str(jobs))  # 5
+    await follow(page, page.locator("#go button").last)  # 6
+    await page.locator("#retry [name='retry.spread_seconds']").fill("2s", timeout=END_WAIT_MS)  # 7
+    await shoot(page, "repair-result")
+    await follow(page, page.locator("#retry button"))  # 8
+    await page.locator("[name=typed]").fill(str(jobs))  # 9
+    await follow(page, page.locator("#go button").last)  # 10
+
+    await count_reaches("completed")
+    assert (await site.client.list_batch_operations())[0]["spec"] == {"spread_seconds": 2}
 
 
 SIZES = pytest.mark.parametrize("jobs", [200, pytest.param(10_000, marks=pytest.mark.soak)])

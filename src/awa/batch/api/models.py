@@ -85,6 +85,7 @@ _OPERATION: dict[str, Any] = {
     "last_error": None,
     "runner_instance": "6a1c7f5e-7a0e-4a35-8ad0-1c0b7a1f3f2b",
     "retention_until": None,
+    "undo_until": None,
     "updated_at": "2026-06-01T09:30:09Z",
     "reason": "mail provider is down",
     "undo_of": None,
@@ -271,6 +272,7 @@ _Operation = fields_of(
         "remaining",
         "unchecked",
         "remains",
+        "undo_until",
     ],
     state=OperationState,
 )

@@ -62,7 +62,9 @@ async def show(session: Session, operation_id: OperationId) -> None:
         freeze = await session.call(service.present_hold)
         _, reasons = await wait_reasons.of_operation(session, row, freeze)
         session.out.warn(reasons)
+        await render.show_taken(session, row)
         session.out.show(render.operation_page(row, events, fates, missed))
+        await render.show_undo(session, row)
         await render.show_remaining(session, row)
 
 

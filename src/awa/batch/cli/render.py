@@ -12,15 +12,18 @@ from rich.text import Text
 
 from awa.batch import holds, service, wording
 from awa.batch.cli import wait_reasons
+from awa.batch.cli.equivalent_command import bulk_words
 from awa.batch.continuing.continuation import Continuation
 from awa.batch.gates import approval, trial
 from awa.batch.kinds import KINDS
+from awa.batch.kinds.cancel import Cancel
 from awa.batch.operation import (
     FINAL_OPERATION_STATES,
     OperationState,
     changes_in_words,
 )
-from awa.batch.records import arrivals, chains, held_jobs
+from awa.batch.records import arrivals, chains, held_jobs, repairs, taken, undo_period
+from awa.batch.records.follow_ups import FollowUp, Unfinished
 from awa.batch.records.later_outcomes import Since
 from awa.batch.records.parts import as_known, parts_of, stopped
 from awa.batch.records.short_ids import short
@@ -207,6 +210,41 @@ def result_page(row: Operation, fates: Since | None, missed: Sequence[str]) -> R
     )
 
 
+async def show_taken(session: Session, row: Operation) -> None:
+    """Show the jobs that other operations have taken away. A report begins with them."""
+    for unfinished in await session.call(taken.of, row):
+        _show_unfinished(session, unfinished, style="bold yellow")
+
+
+def _show_unfinished(session: Session, unfinished: Unfinished, style: str) -> None:
+    session.out.stored(unfinished.fact, style=style)
+    if follow_up := unfinished.follow_up:
+        session.out.suggest(f"To {follow_up.title.lower()}: ", _command(follow_up))
+
+
+def _command(follow_up: FollowUp) -> Command:
+    selection = follow_up.filter.to_json()
+    reason = follow_up.spec.get("reason")
+    command = Command.of(*bulk_words(follow_up.op_kind, selection, follow_up.spec, reason))
+    if reason:
+        command = command.plus_option("--reason", reason)
+    if follow_up.with_dead_letters:
+        command = command.plus("--dead-letters", "include")
+    if follow_up.op_kind == Cancel.name and holds.is_surely_possible(selection):
+        command = command.plus(holds.OPTION)
+    return command
+
+
+async def show_undo(session: Session, row: Operation) -> None:
+    """Show the command that undoes an operation, and until when that is possible."""
+    if row["undo_of"] or why_not_undoable(row, row.get("undos", ())):
+        return
+    offer = (await session.call(chains.of, row)).undo_offer(row["id"])
+    period = await session.call(undo_period.in_words, row)
+    when = f" ({period})" if period else ""
+    session.out.suggest(f"To {offer.purpose}{when}: ", offer.command())
+
+
 async def show_remaining(session: Session, row: Operation) -> None:
     """Show an operation's chain and hold, the jobs that it leaves, and the commands for them."""
     out = session.out
@@ -232,14 +270,17 @@ async def show_remaining(session: Session, row: Operation) -> None:
         elif keeps_running and not row["hold_jobs"] and KINDS[row["op_kind"]].can_hold:
             out.say("To keep such jobs from starting before they are changed, add --hold-jobs.")
         out.suggest(f"To {title.lower()}: ", command)
+    if repaired := await session.call(repairs.to_retry, row):
+        _show_unfinished(session, repaired, style="yellow")
 
 
 async def read_fates(session: Session, row: Operation) -> Since | None:
     """Return what became of the changed jobs, or None if there are none or too many."""
     if not row["processed"] or not service.is_followed(row):
         return None
+    unretried = "failed" if session.out.as_json else repairs.unretried_fate(row)
     try:
-        return await session.call(service.fates, row)
+        return await session.call(service.fates, row, unretried)
     except TooSlow as error:
         session.out.warn([f"{error.message}; {error.hint}"])
         return None
@@ -392,13 +433,12 @@ async def watch(session: Session, operation_id: UUID | str) -> None:
         fates = await read_fates(session, row) if row["trial"] else None
         missed = await session.call(unmatched_values.sentences, row)
         is_paused = row["state"] == OperationState.PAUSED
+        await show_taken(session, row)
         session.out.show(
             (operation_page if is_paused else result_page)(row, fates=fates, missed=missed)
         )
         await show_remaining(session, row)
-        if not (is_paused or row["undo_of"] or why_not_undoable(row, row.get("undos", ()))):
-            offer = (await session.call(chains.of, row)).undo_offer(row["id"])
-            session.out.suggest(f"To {offer.purpose}: ", offer.command())
+        await show_undo(session, row)
     if row["state"] == OperationState.PAUSED and row["trial"]:
         stop = Command.of("bulk", "stop", short(row["id"]))
         resume = Command.of("bulk", "resume", short(row["id"]))

@@ -1,5 +1,6 @@
 """The next steps on an operation's page: the visitor's permission, and buttons for advice."""
 
+import json
 from dataclasses import dataclass
 from uuid import UUID
 
@@ -8,9 +9,11 @@ from fastapi import Request
 from awa.batch.kinds.base import KINDS
 from awa.batch.kinds.undo import undo_spec
 from awa.batch.operation import ACTIVE_OPERATION_STATES
+from awa.batch.pages.form import PRIVATE_FIELDS
 from awa.batch.previewing.outline import jobs_to_change
 from awa.batch.records import arrivals
 from awa.batch.records.chains import ChainStep, OperationChain
+from awa.batch.records.follow_ups import FollowUp
 from awa.batch.records.short_ids import short
 from awa.batch.records.undo_advice import Advice, UndoScope
 from awa.batch.rows import Operation, Preview
@@ -58,6 +61,20 @@ def next_step(request: Request, advice: Advice) -> NextStep:
         )
     href = _undo_url(request, offer.operation_id, offer.scope)
     return NextStep(advice.fact, f"{offer.purpose.capitalize()}…", href)
+
+
+def form_fields(follow_up: FollowUp) -> dict[str, str]:
+    """Return the fields of the form that previews a suggested operation."""
+    fields = {"q": search_text.write(follow_up.filter), "op_kind": follow_up.op_kind, "check": "1"}
+    for name, value in follow_up.spec.items():
+        full_name = f"{follow_up.op_kind}.{name}"
+        if isinstance(value, dict) or full_name in PRIVATE_FIELDS:
+            fields[full_name] = json.dumps(value, ensure_ascii=False)
+        elif isinstance(value, list):
+            fields[full_name] = ", ".join(value)
+        else:
+            fields[full_name] = "none" if value is None else str(value)
+    return fields
 
 
 def _undo_url(request: Request, operation_id: UUID | str, scope: UndoScope, **query: object) -> str:

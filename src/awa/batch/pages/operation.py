@@ -19,8 +19,13 @@ from awa.batch.gates import approval, trial
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.pages.check import Snippet, continuation_commands, submit_commands, undo_commands
 from awa.batch.pages.form import read_pace
-from awa.batch.pages.next_steps import after_operation, rule_for_arrivals, why_not_continue
-from awa.batch.records import arrivals, chains, held_jobs
+from awa.batch.pages.next_steps import (
+    after_operation,
+    form_fields,
+    rule_for_arrivals,
+    why_not_continue,
+)
+from awa.batch.records import arrivals, chains, held_jobs, repairs, taken, undo_period
 from awa.batch.records.parts import as_known
 from awa.batch.rows import Hold, Item, Operation
 from awa.batch.undoing.undo import why_not_undoable
@@ -115,6 +120,7 @@ async def operation(
             context |= await _since(target, context["operation"])
             if part:
                 return render(request, "batch/operation/since.html", **context)
+        context |= await _follow_ups(target, context["operation"])
         items, next_cursor = await service.items_page(
             target,
             operation_id,
@@ -177,6 +183,16 @@ async def _live(request: Request, target: Target, operation_id: str) -> dict[str
     }
 
 
+async def _follow_ups(target: Target, operation: Operation) -> dict[str, Any]:
+    """Return what can follow an ended operation."""
+    return {
+        "taken": await taken.of(target, operation),
+        "repaired": await repairs.to_retry(target, operation),
+        "form_fields": form_fields,
+        "undo_period": await undo_period.in_words(target, operation),
+    }
+
+
 async def _redone(target: Target, undo_id: UUID | str) -> int:
     """Return for how many jobs an undo was itself undone."""
     return sum(undo["processed"] for undo in (await service.get(target, undo_id))["undos"])
@@ -184,7 +200,8 @@ async def _redone(target: Target, undo_id: UUID | str) -> int:
 
 async def _since(target: Target, operation: Operation) -> dict[str, Any]:
     try:
-        return {"since": await service.fates(target, operation), "since_slow": None}
+        fates = await service.fates(target, operation, repairs.unretried_fate(operation))
+        return {"since": fates, "since_slow": None}
     except TooSlow as error:
         return {"since": None, "since_slow": error}
 

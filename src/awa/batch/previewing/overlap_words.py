@@ -12,9 +12,10 @@ from awa.batch.kinds.cancel import Cancel
 from awa.batch.kinds.effects import Effect
 from awa.batch.previewing.other_operations import OtherOperation
 from awa.batch.records.short_ids import short
+from awa.batch.selecting.filter_arguments import bulk_command
 from awa.batch.selecting.footprint import Footprint
 from awa.core.checks import PRIORITY_FIRST
-from awa.core.command import Command
+from awa.core.query.filter import JobFilter
 from awa.core.states import JobState
 from awa.core.units.formatting import quantity
 from awa.core.warning_codes import Code
@@ -85,18 +86,25 @@ class Overlap:
             text += f"pause it: {other.command('pause')}"
         return other.warning(code, text)
 
-    def about_jobs_taken_earlier(self) -> list[str]:
-        """Warn that a cancellation misses the jobs that the other operation has taken so far."""
-        operation = self.other.operation
-        if not (isinstance(self.spec, Cancel) and operation.processed):
-            return []
-        search = f"operation:{short(operation.id)}"
+    def about_jobs_taken_earlier(self, taken: JobFilter | None) -> str:
+        """Warn that a cancellation misses the jobs that the other operation has taken so far.
+
+        `taken` selects these jobs, if any search does.
+        """
         text = (
             f"Even if it goes first, this misses the jobs that {self.other.name} has taken by "
-            f"then: it has already changed {quantity(operation.processed)}. To cancel its jobs "
-            f"too, run afterwards: {Command.of('bulk', 'cancel', search, holds.OPTION)}"
+            f"then: it has already changed {quantity(self.other.operation.processed)}. "
         )
-        return [self.other.warning(Code.JOBS_TAKEN, text)]
+        if taken is None:
+            text += "The report of this cancellation will say how to cancel them too."
+        else:
+            command = bulk_command("cancel", taken.to_json())
+            if JobState.RUNNING in self.spec.states:
+                command = command.plus("--running")
+            if holds.is_surely_possible(taken.to_json()):
+                command = command.plus(holds.OPTION)
+            text += f"To cancel them too, run afterwards: {command}"
+        return self.other.warning(Code.JOBS_TAKEN, text)
 
     def after_submission(self) -> str:
         """Return that warning for a change that has been submitted, and doesn't go first."""

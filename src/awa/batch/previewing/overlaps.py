@@ -20,6 +20,9 @@ from awa.batch.previewing.other_operations import (
 )
 from awa.batch.previewing.overlap_words import Overlap
 from awa.batch.previewing.shared_jobs import SharedJobs, has_hidden_search
+from awa.batch.records import taken
+from awa.batch.records.short_ids import short
+from awa.batch.selecting import suggestions
 from awa.batch.selecting.candidates import Candidates, matching
 from awa.batch.selecting.footprint import Footprint
 from awa.batch.selecting.plan import ParsedOperation
@@ -28,6 +31,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import TooSlow
 from awa.core.query.filter import JobFilter
+from awa.core.query.redaction.stored_filters import has_hidden_values
 
 COMPARISON_MAX_S: Final = 5.0
 
@@ -55,7 +59,7 @@ async def warnings(conn: Connection, change: Change, jobs: Candidates, priority:
             return [*texts, MORE]
         if own.can_share_jobs(other.footprint):
             overlap = Overlap(change.spec, own, priority, other)
-            texts += await _about(overlap, change.filter, selected, left_out)
+            texts += await _about(conn, overlap, change.filter, selected, left_out)
     return [*texts, MORE] if len(rows) > COMPARED_MAX_OPERATIONS else texts
 
 
@@ -66,8 +70,32 @@ async def _own_footprint(conn: Connection, change: Change) -> Footprint:
     return replace(Footprint.of(parsed), is_confirmed=True)
 
 
+async def _search_for_taken(
+    conn: Connection, overlap: Overlap, search: JobFilter, selected: SharedJobs
+) -> JobFilter | None:
+    """Return the search for the jobs that the other operation takes, unless it finds others too."""
+    other = overlap.other.operation
+    change = overlap.other.footprint
+    if has_hidden_values(search.to_json()):
+        return None
+    # Comparing a hidden search with this one would confirm a guess at its values.
+    if has_hidden_values(other.filter) or not suggestions.is_covered(search, change, [change]):
+        parsed = ParsedOperation(overlap.spec, search)
+        try:
+            async with conn.transaction(force_rollback=True):  # which restores the time limit
+                if not await taken.is_separable(conn, parsed, other, change, await selected.ids()):
+                    return None
+        except TooSlow:
+            return None
+    return suggestions.after(search, [change], operation_id=short(other.id))
+
+
 async def _about(
-    overlap: Overlap, search: JobFilter | None, selected: SharedJobs, left_out: SharedJobs | None
+    conn: Connection,
+    overlap: Overlap,
+    search: JobFilter | None,
+    selected: SharedJobs,
+    left_out: SharedJobs | None,
 ) -> list[str]:
     """Return the warnings about one operation. `left_out` are a cancellation's ended jobs."""
     other = overlap.other.operation
@@ -84,7 +112,12 @@ async def _about(
         )
     except TooSlow:
         return [overlap.about_taken_jobs() if may_take else overlap.about_timeout()]
-    texts = [overlap.about_taken_jobs(), *overlap.about_jobs_taken_earlier()] if takes else []
+    texts = []
+    if search is not None and takes:
+        texts.append(overlap.about_taken_jobs())
+        if isinstance(overlap.spec, Cancel) and other.processed:
+            taken_jobs = await _search_for_taken(conn, overlap, search, selected)
+            texts.append(overlap.about_jobs_taken_earlier(taken_jobs))
     if has_hidden_search(other):
         if shares and not takes and (restarts or overlap.waits or overlap.is_overwritten):
             texts.append(overlap.about_hidden_search())

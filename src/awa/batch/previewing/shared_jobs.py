@@ -83,6 +83,12 @@ class SharedJobs:
         params = {**of_change, **predicate.params}
         return await self._any(other, "previewing/takes_any", fragments, params)
 
+    async def ids(self) -> str:
+        """Return the ids of the jobs as a multirange."""
+        if self._ids is None:
+            self._ids = await self._read_ids(self._jobs)
+        return self._ids
+
     async def _any(
         self,
         other: BatchOperation,
@@ -91,9 +97,7 @@ class SharedJobs:
         params: dict[str, Any],
     ) -> bool:
         """Run a statement about the jobs that the other operation shares."""
-        if self._ids is None:
-            self._ids = await self._read_ids(self._jobs)
-        ids = self._ids
+        ids = await self.ids()
         if ids == _NO_IDS:
             return False
         shared = _statement_of(other)

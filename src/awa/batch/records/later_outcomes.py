@@ -32,9 +32,9 @@ class Since:
         return errors_of(self.causes)
 
 
-async def since(conn: Connection, operation_id: UUID) -> Since:
+async def since(conn: Connection, operation_id: UUID, unretried: str = "failed") -> Since:
     """Count the changed jobs. Those that wait for another attempt after a new error count as
-    failed. Raises `TooSlow`.
+    failed, and failed jobs without a new error as `unretried`. Raises `TooSlow`.
     """
     async with bounded(
         conn,
@@ -42,7 +42,7 @@ async def since(conn: Connection, operation_id: UUID) -> Since:
         "the report has the current state of each job",
         max_ms=COUNT_MAX_MS,
     ):
-        params = {"id": operation_id, "sample_max": SAMPLE_MAX_JOBS}
+        params = {"id": operation_id, "sample_max": SAMPLE_MAX_JOBS, "unretried": unretried}
         rows = await run.rows(conn, "records/since", params)
     sample.fit(rows, Count(sum(row["jobs"] for row in rows)))
     jobs = dict.fromkeys(("waiting", "running", "completed", "failed"), ZERO)

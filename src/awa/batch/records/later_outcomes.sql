@@ -2,7 +2,7 @@
 -- Counts the jobs that an operation changed by what became of them, and failed ones by cause.
 -- index: batch_operation_items, deferred_jobs and finished_jobs primary keys
 -- bound: the items of the operation, the running jobs, and sample_max calls of awa.find_job
--- params: id, sample_max
+-- params: id, sample_max, unretried (the fate of failed jobs without a newer error)
 -- Jobs in lanes are slow to look up, so they are sampled. `weight` is the number of jobs that a
 -- sampled one represents. Running jobs are too few for a sample. Those that a worker has claimed
 -- beyond its slots count as waiting.
@@ -43,7 +43,9 @@ WITH changed AS MATERIALIZED (  -- of a rerun, the copies
       FROM sample s LEFT JOIN LATERAL awa.find_job(s.job_id) j ON true
 ), fates AS (
     SELECT j.job_id, j.error, j.queue, j.weight,
-           CASE WHEN j.state IN ('running', 'completed', 'failed', 'cancelled') THEN j.state
+           CASE WHEN j.state = 'failed' AND (j.error ->> 'at')::timestamptz <= j.processed_at
+                     THEN %(unretried)s::text
+                WHEN j.state IN ('running', 'completed', 'failed', 'cancelled') THEN j.state
                 WHEN j.state IS NULL THEN 'deleted'
                 WHEN (j.error ->> 'at')::timestamptz > j.processed_at THEN 'failed'
                 ELSE 'waiting' END AS fate

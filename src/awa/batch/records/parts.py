@@ -84,6 +84,7 @@ def operation_of(
     ended = operation["state"] in FINAL_OPERATION_STATES
     for column in ("finalized_at", "retention_until"):
         operation[column] = max(values(rows, column), default=None) if ended else None
+    operation["undo_until"] = min(values(rows, "undo_until"), default=None) if ended else None
     if "undos" in operation:
         undos = [undo for row in rows for undo in row["undos"]]
         operation["undos"] = [

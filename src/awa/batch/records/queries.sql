@@ -76,7 +76,7 @@ SELECT id FROM awa.batch_operations WHERE idempotency_key = %(idempotency_key)s
 -- moves: from_state -> to_state; the caller has checked that the transition is allowed
 -- params: id, from_state, to_state, actor (null: session_user), reason, error (null: last_error
 --         stays), runner (null: stays), final (sets finalized_at and retention_until), retention_s,
---         now (null: the clock)
+--         jobs_kept_s (null: it doesn't end its jobs), is_undoable, now (null: the clock)
 -- A pause stores the previous state and the remaining wait, so that pausing doesn't bypass a rate
 -- limit.
 WITH moved AS (
@@ -87,6 +87,9 @@ WITH moved AS (
            finalized_at = CASE WHEN %(final)s THEN m.at END,
            retention_until = CASE WHEN %(final)s
                THEN m.at + make_interval(secs => %(retention_s)s::float8) END,
+           undo_until = CASE WHEN %(final)s AND %(is_undoable)s AND o.processed > 0
+               THEN least(m.at + make_interval(secs => %(retention_s)s::float8),
+                          o.started_at + make_interval(secs => %(jobs_kept_s)s::float8)) END,
            wait_until = NULL,
            waits_for = NULL,
            throttle = CASE WHEN %(to_state)s = 'running' THEN o.throttle END,

@@ -7,6 +7,8 @@ from datetime import datetime
 from typing import cast
 from uuid import UUID
 
+from awa.batch.kinds import KINDS, Kind
+from awa.batch.kinds.changes import DEAD_LETTER
 from awa.batch.operation import (
     ACTIVE_OPERATION_STATES,
     FINAL_OPERATION_STATES,
@@ -27,7 +29,9 @@ from awa.core.errors import Conflict, NotFound, invalid_field
 from awa.core.paging import BY_JOB, BY_TIME
 from awa.core.query.redaction.stored_filters import mask_filters
 from awa.core.settings import Settings
+from awa.core.states import JobState
 
+HOUR_S = 3_600.0
 DAY_S = 86_400.0
 
 
@@ -54,6 +58,7 @@ async def set_state(
     error: str | None = None,
     runner: UUID | None = None,
     retention_days: float | None = None,
+    settings: Settings | None = None,
     now: datetime | None = None,
 ) -> BatchOperation:
     """Change the state of a locked operation. If `actor` is None, the event contains the
@@ -63,9 +68,13 @@ async def set_state(
     """
     check_operation_move(operation.state, after)
     final = after in FINAL_OPERATION_STATES
-    if final and retention_days is None:
-        retention_days = Settings.from_env().batch_op_retention_days
+    retention_s = None
+    kept_s = None
     if final:
+        settings = settings or Settings.from_env()
+        days = settings.batch_op_retention_days if retention_days is None else retention_days
+        retention_s = days * DAY_S
+        kept_s = jobs_kept_s(operation.op_kind, settings)
         await remaining.store(conn, operation)
     params = {
         "id": operation.id,
@@ -76,13 +85,24 @@ async def set_state(
         "error": error,
         "runner": runner,
         "final": final,
-        "retention_s": None if retention_days is None else retention_days * DAY_S,
+        "retention_s": retention_s,
+        "jobs_kept_s": kept_s,
+        "is_undoable": KINDS.get(operation.op_kind, Kind).undoable,
         "now": now,
     }
     row = await run.row(conn, "records/transition", params)
     if row is None:  # the row is locked, so this is an error of the caller
         raise Conflict(f"operation {operation.id} is no longer {operation.state}")
     return operation_from_row(row)
+
+
+def jobs_kept_s(op_kind: str, settings: Settings) -> float | None:
+    """Return how long jobs are kept after this kind has changed them, if it ends them."""
+    changes = KINDS.get(op_kind, Kind).changes
+    states = changes.states if changes else ()
+    if JobState.CANCELLED in states:
+        return settings.failed_retention_hours * HOUR_S
+    return settings.dlq_retention_days * DAY_S if DEAD_LETTER in states else None
 
 
 def no_such_operation(operation_id: object) -> NotFound:

@@ -255,7 +255,10 @@ def offer(operation: Operation) -> str | None:
     has_remaining = operation.get("remaining") or (never_began and operation["finalized_at"])
     if kind is None or not has_remaining or operation.get("undos"):
         return None
-    verb = Verb(*kind.verb).imperative
-    if verb == "Give":  # which would need a second object, such as the priority
-        verb = "Change"
-    return f"{verb} the remaining jobs"
+    return f"{verb_of(operation)} the remaining jobs"
+
+
+def verb_of(operation: Operation) -> str:
+    """Return the verb for more of the same change, such as "Retry"."""
+    verb = Verb(*KINDS[operation["op_kind"]].verb).imperative
+    return "Change" if verb == "Give" else verb  # which would need a second object

@@ -39,6 +39,7 @@ from awa.core.engine.confirm import confirm_rule
 from awa.core.engine.maintaining.leases import Guard
 from awa.core.errors import ValidationError
 from awa.core.query.operations import check_kept
+from awa.core.settings import Settings
 from awa.core.support.batch_size import AdaptiveBatchSize
 
 COUNT_MAX_MS: Final = 60_000
@@ -54,6 +55,8 @@ class StepContext:
     retention_days: float
     now: datetime | None = None
     is_leader: bool = True
+    settings: Settings | None = None
+    """For the retention of jobs. None: the settings of the environment."""
 
     @property
     def actor(self) -> str:
@@ -79,6 +82,7 @@ class StepContext:
             error=error,
             runner=self.guard.holder,
             retention_days=self.retention_days,
+            settings=self.settings,
             now=self.now,
         )
         if self.is_leader and after is not OperationState.RUNNING:

@@ -6,9 +6,15 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any
 
+from awa.core.command import Command
 from awa.core.errors import ValidationError
 from awa.core.query.redaction.masking import NO_MASK, hiding_from_filters
 from awa.core.query.searching import search, search_text
+
+
+def bulk_command(name: str, job_filter: Mapping[str, Any], *options: str) -> Command:
+    """Return the command of `awa bulk` that changes the jobs of a filter."""
+    return Command.of("bulk", name, *search_words(job_filter), *options)
 
 
 def search_words(selection: Mapping[str, Any] | str) -> list[str]:

@@ -11,10 +11,13 @@ jobs start sooner must not pass an operation that selects them, and a stop shoul
 from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import Any, Final, Self
+from typing import Any, Final, NamedTuple, Self
 
 from awa.batch.kinds import Kind
+from awa.batch.kinds.add_tags import AddTags
 from awa.batch.kinds.changes import DEAD_LETTER, GONE
+from awa.batch.kinds.edit_args import EditArgs
+from awa.batch.kinds.remove_tags import RemoveTags
 from awa.batch.kinds.reschedule import Reschedule
 from awa.batch.selecting.plan import ParsedOperation
 from awa.core.query.fields import FIELDS
@@ -42,6 +45,13 @@ HELD_COLUMNS: Final = START_COLUMNS | {"args", "tags"}
 UNENDED_STATES: Final = frozenset(JobState) - TERMINAL_STATES
 
 
+class Term(NamedTuple):
+    """One condition of a filter: a field, with its value or one item of it."""
+
+    name: str
+    value: Any
+
+
 @dataclass(frozen=True, slots=True)
 class Footprint:
     """What an operation selects by, and what it changes."""
@@ -64,6 +74,10 @@ class Footprint:
     """True if a preview or an approval has determined its jobs."""
     holds_jobs: bool = False
     """True if it was submitted with `hold_jobs`."""
+    edited_paths: tuple[str, ...] | None = None
+    """The arguments that it changes, if it writes that column. None: any."""
+    needed_tag: Term | None = None
+    """If it adds or removes a single tag: the condition of the jobs that this changes."""
 
     @classmethod
     def of(cls, parsed: ParsedOperation) -> Self:
@@ -94,6 +108,13 @@ class Footprint:
         )
         if isinstance(spec, Reschedule):
             return replace(footprint, postpones=(spec.shift_seconds or 0) > 0, due_at=spec.run_at)
+        if isinstance(spec, EditArgs):
+            renames = spec.rename or {}
+            paths = (*(spec.set or ()), *(spec.remove or ()), *renames, *renames.values())
+            return replace(footprint, edited_paths=paths)
+        if isinstance(spec, AddTags | RemoveTags) and len(spec.tags) == 1:
+            name = "tags_none" if isinstance(spec, AddTags) else "tags_all"
+            return replace(footprint, needed_tag=Term(name, spec.tags))
         return footprint
 
     @classmethod
@@ -197,6 +218,24 @@ class Footprint:
             for name in own.keys() & other.keys()
         )
         return bool(self._admitting(later)) and not is_unrelated and not self._is_apart(later)
+
+    def affects(self, term: Term) -> bool:
+        """Return whether the change alters a value that a term reads."""
+        if term.name == "exclude":
+            return any(self.affects(Term(*item)) for item in term.value[0].items())
+        columns = _columns(*term) & self.writes.keys()
+        path = _argument_of(term)
+        if columns == {"args"} and path is not None and self.edited_paths is not None:
+            return any(_is_nested(path, edited) for edited in self.edited_paths)
+        return bool(columns)
+
+    def can_falsify(self, term: Term) -> bool:
+        """Return whether a job can stop matching a term because of the change."""
+        return self.affects(term) and not _is_implied(term, self.writes)
+
+    def requires(self, term: Term) -> bool:
+        """Return whether the operation changes only jobs that match a term until then."""
+        return term == self.needed_tag or _is_implied(term, self.wants)
 
     def filter_around(
         self, others: Iterable["Footprint"], among: "Footprint | None" = None
@@ -328,6 +367,29 @@ def _values(value: Any) -> Values:
 
 def _within(values: Values | None, others: Values) -> bool:
     return values is not None and values <= others
+
+
+def _is_implied(term: Term, values: Mapping[str, Values | None]) -> bool:
+    """Return whether a term holds for every job that has one of these values in each column."""
+    is_negated = term.name == "exclude"
+    name, value = next(iter(term.value[0].items())) if is_negated else term
+    for column, names in LISTING_FIELDS.items():
+        if name in names and (possible := values.get(column)) is not None:
+            return possible.isdisjoint(_values(value)) if is_negated else possible <= _values(value)
+    return False
+
+
+def _argument_of(term: Term) -> str | None:
+    """Return the path of the only argument that a term reads, if it names one."""
+    if term.name == "args_in":
+        return str(term.value["path"])
+    is_one_key = term.name == "args_contains" and isinstance(term.value, dict)
+    return next(iter(term.value)) if is_one_key and len(term.value) == 1 else None
+
+
+def _is_nested(path: str, other: str) -> bool:
+    """Return whether two paths are the same, or one lies within the other."""
+    return f"{path}.".startswith(f"{other}.") or f"{other}.".startswith(f"{path}.")
 
 
 def _with_waiting(states: Values) -> Values:

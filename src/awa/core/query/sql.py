@@ -110,6 +110,7 @@ def compile_filter(
     whole_rows: bool = False,
     reads_all: bool = False,
     reads_few: bool = False,
+    has_keys: bool = False,
 ) -> Predicate:
     """Compile a filter. With `recheck`, deferred jobs that became due since the scan still match.
 
@@ -117,7 +118,8 @@ def compile_filter(
     would be sent with every chunk. `stored` is for `run.together`, which puts values into the
     statement's text, and so into the server's log. With `whole_rows`, the alias has all columns of
     `awa.jobs`, which saves look-ups. `reads_all` is for statements that walk through all jobs, and
-    `reads_few` for those that see only what a prefilter has left.
+    `reads_few` for those that see only what a prefilter has left. With `has_keys`, the alias
+    has the column `concurrency_key`.
     """
     refuse_hidden_fields(job_filter)
     # See `near_matches.settle`.
@@ -130,7 +132,9 @@ def compile_filter(
         nothing = FilterField("false", columns=[], index="no id was given, so nothing matches")
         return Predicate(sql.SQL(nothing.sql), {}, {"ids": nothing})
     fields = {name: value for name, value in job_filter.given().items() if ids or name != "ids"}
-    sql_of = partial(_sql_of_field, reads_all=reads_all, reads_few=recheck or reads_few)
+    sql_of = partial(
+        _sql_of_field, reads_all=reads_all, reads_few=recheck or reads_few, has_keys=has_keys
+    )
     texts, params = _conditions(fields, "o.filter" if stored else None, sql_of)
     if recheck and job_filter.state in _DEFERRED:
         texts["state"] = _with_parameter(_PROMOTED, "state")
@@ -162,10 +166,10 @@ def compile_filter(
     return Predicate(joined, params, {name: FIELDS[name] for name in fields})
 
 
-def _sql_of_field(name: str, *, reads_all: bool, reads_few: bool) -> str:
+def _sql_of_field(name: str, *, reads_all: bool, reads_few: bool, has_keys: bool) -> str:
     """Return a field's condition in the form that suits the number of jobs that are read."""
     field = FIELDS[name]
-    if Trait.KEY in field.traits:
+    if Trait.KEY in field.traits and not has_keys:
         return (_KEY_OF_FEW if reads_few else _KEY_OF_MANY).format(field.sql)
     if reads_all and name in _PERIODS:
         return _ENDED_OF_MANY.format(period=_PERIODS[name], of_row=field.sql)

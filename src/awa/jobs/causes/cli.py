@@ -150,6 +150,8 @@ def _show_explanation(out: Output, explanation: Explanation, *, is_recent: bool)
         if finding["caveat"]:
             out.warn([f"  {finding['caveat']}"])
         offer(finding)
+    if any(remedy["retry"] for remedy in (explanation, *explanation["findings"])):
+        out.say("If the fix edits the jobs, take the retry from the report of that edit.")
 
 
 def _steps(remedy: Remedy) -> Iterator[tuple[str, Command]]:

@@ -1,14 +1,14 @@
 """`awa job causes`: why jobs fail."""
 
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
+from awa.batch import bulk_command
 from awa.core.command import Command
 from awa.core.query.advising import remarks, reruns
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.causes import Cause, merged
-from awa.core.query.searching.search_words import word
 from awa.core.units.formatting import counted
 from awa.jobs import fleet
 from awa.toolkit.cli.output import Output, short_time
@@ -66,15 +66,15 @@ def _show(out: Output, cause: Cause, terms: dict[str, str], *, has_copies: bool)
     out.say(f"  {states}; {', '.join(cause['kinds'][:3])} in {', '.join(cause['queues'][:3])}")
     if cause["since"] and cause["last_at"]:
         out.say(f"  first seen {short_time(cause['since'])}, last {short_time(cause['last_at'])}")
-    search = " ".join(word(*term) for term in (terms | {"cause": cause["fingerprint"]}).items())
+    search: dict[str, Any] = terms | {"error_fingerprint": cause["fingerprint"]}
     if has_copies:
-        search += f" {reruns.NOT_COPIED}"
+        search["ties_none"] = [reruns.TIE]
     if cause["variants"]:
         out.say("  The messages differ, and may need different fixes:", style="yellow")
     for variant in cause["variants"]:
         out.stored(f"  {counted(variant['jobs'], 'job')}: {variant['error']}")
         if variant["contains"]:
-            narrowed = f"{search} {word('error', variant['contains'])}"
+            narrowed = search | {"error_contains": variant["contains"]}
             out.suggest("    ", _retry_command(cause, narrowed), style="dim")
     has_rest = any(variant["contains"] is None for variant in cause["variants"])
     if has_rest:
@@ -84,11 +84,11 @@ def _show(out: Output, cause: Cause, terms: dict[str, str], *, has_copies: bool)
     out.say("")
 
 
-def _retry_command(cause: Cause, search: str) -> Command:
+def _retry_command(cause: Cause, search: dict[str, Any]) -> Command:
     """Return the command that retries the counted jobs, but none that was cancelled on purpose."""
-    retry = Command.of("bulk", "retry")
+    states = ["failed", "retryable"]
     if "available" in cause["states"]:
-        retry = retry.plus(f"{search} state:failed,retryable,available", "--available")
+        retry = bulk_command("retry", search | {"states": [*states, "available"]}, "--available")
     else:
-        retry = retry.plus(f"{search} state:failed,retryable")
+        retry = bulk_command("retry", search | {"states": states})
     return retry.plus("--dead-letters", "include") if "dead" in cause["states"] else retry

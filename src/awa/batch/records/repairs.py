@@ -1,0 +1,71 @@
+"""Offer the retry of the failed jobs that an operation has repaired. An edit doesn't start them."""
+
+from typing import Any
+
+from awa.batch.kinds import KINDS, Kind
+from awa.batch.kinds.base import EditingKind
+from awa.batch.kinds.retry import Retry
+from awa.batch.records.follow_ups import FollowUp, Unfinished
+from awa.batch.records.short_ids import short
+from awa.batch.rows import Operation
+from awa.batch.selecting import suggestions
+from awa.batch.selecting.footprint import Footprint
+from awa.batch.selecting.plan import ParsedOperation
+from awa.core.errors import TooSlow, ValidationError
+from awa.core.query.advising import reruns
+from awa.core.query.filter import JobFilter
+from awa.core.query.finding.count import count
+from awa.core.query.listed import with_named_ids
+from awa.core.states import JobState
+from awa.core.units.formatting import ZERO, counted, total
+from awa.toolkit.fleet import Target, each
+
+
+def unretried_fate(operation: Operation) -> str:
+    """Return what people are told about its failed jobs whose last error is older than it."""
+    return "not retried yet" if _is_repair(operation) else "failed"
+
+
+def _is_repair(operation: Operation) -> bool:
+    """Return whether an operation edits jobs in a way that leaves failed ones failed."""
+    kind = KINDS.get(operation["op_kind"], Kind)
+    return issubclass(kind, EditingKind) and JobState.FAILED in kind.eligible
+
+
+async def to_retry(target: Target, operation: Operation) -> Unfinished | None:
+    """Return the retry of the jobs that an ended repair has changed, and that haven't run since."""
+    has_repaired = _is_repair(operation) and operation["finalized_at"] and operation["processed"]
+    restored = sum(undo["processed"] for undo in operation.get("undos", ()))
+    if not has_repaired or operation["purge_began_at"] or restored >= operation["processed"]:
+        return None
+    job_filter = await _repaired(target, operation)
+    try:
+        jobs = total((await each(target, lambda conn: count(conn, job_filter))).values())
+    except TooSlow:
+        fact = "Any repaired jobs that had failed run only if you retry them."
+    else:
+        if jobs == ZERO:
+            return None
+        fact = f"An edit doesn't start failed jobs, so {counted(jobs, 'job')} must be retried."
+    retry = FollowUp("Retry the repaired jobs", Retry.name, job_filter, with_dead_letters=True)
+    return Unfinished(fact, retry)
+
+
+async def _repaired(target: Target, operation: Operation) -> JobFilter:
+    """Return the filter for the failed jobs of a repair, without those that have failed again."""
+    try:
+        shown_filter = with_named_ids(operation["filter"])
+        parsed = ParsedOperation.parse(operation["op_kind"], shown_filter, operation["spec"])
+        search, changes = parsed.filter, [Footprint.of(parsed)]
+    except ValidationError:  # it has hidden or erased values, and the operation's ID is enough
+        search, changes = JobFilter(), []
+    ends = (search.failed_at_lt, operation["finalized_at"])
+    fields: dict[str, Any] = {
+        "operation_id": short(operation["id"]),
+        "state": JobState.FAILED,
+        "states": None,
+        "failed_at_lt": min(filter(None, ends)),
+    }
+    if await reruns.should_exclude(target, search):
+        fields["ties_none"] = [*(search.ties_none or ()), reruns.TIE]
+    return suggestions.after(search, changes, **fields)

@@ -1,0 +1,46 @@
+"""Until when an operation can be undone: as long as its record and its jobs are kept."""
+
+from datetime import UTC, datetime, timedelta
+
+from awa.batch.kinds import KINDS, Kind
+from awa.batch.records.parts import parts_of
+from awa.batch.records.read import jobs_kept_s
+from awa.batch.rows import Operation
+from awa.core.db import run
+from awa.core.db.run import Connection
+from awa.core.fleet.gather import as_databases, only
+from awa.core.settings import Settings
+from awa.core.units.formatting import format_span, with_zone
+from awa.toolkit.fleet import Target, each
+
+
+async def in_words(target: Target, operation: Operation) -> str | None:
+    """Return the words that follow "You can undo it", or None for an active operation."""
+    kind = KINDS.get(operation["op_kind"], Kind)
+    kept_until = operation["retention_until"]
+    started_at = operation["started_at"] or operation["submitted_at"]
+    if kept_until is None:
+        return None
+    until = operation.get("undo_until")
+    if until is None:  # a rule or an older release has written the record
+        keep_s = jobs_kept_s(operation["op_kind"], Settings.from_env())
+        until = min(kept_until, started_at + timedelta(seconds=keep_s)) if keep_s else kept_until
+    moment = with_zone(until.astimezone(UTC), "%Y-%m-%d %H:%M")
+    if until >= kept_until:
+        text = f"until {moment}"
+    elif until > datetime.now(UTC):
+        text = f"until {moment}, when its jobs are deleted"
+    else:
+        text = f"only for the jobs that still exist, because their retention ended at {moment}"
+    if kind.descendants == "cancelled":
+        databases = only(as_databases(target), parts_of(operation))
+        if periods := list(filter(None, (await each(databases, _of_workflows)).values())):
+            text += f"; for workflows and their children, within {format_span(min(periods))}"
+    return text
+
+
+async def _of_workflows(conn: Connection) -> float | None:
+    """Return for how many seconds a cancellation has no effect on workflows, if there are any."""
+    if not await run.value(conn, "previewing/any_workflows"):
+        return None
+    return float(await run.value(conn, "awa.workflow_undo_s"))
