@@ -14,8 +14,6 @@ SUGGESTION = re.compile(
     rf"awa bulk (?:{CHANGES}) \S*\{{|'bulk', (?:'(?:{CHANGES})'|\*)|\b(?:bulk|command)_words\("
     r"|Command\('bulk |\bbulk_command\("
 )
-# This module only spells the commands of the others.
-BUILDER = "batch/selecting/filter_arguments.py"
 # The demo prints what it does itself.
 NARRATIONS = {"apps/commands/demo.py", "apps/demo/demo.py"}
 
@@ -35,4 +33,4 @@ def test_every_module_that_suggests_a_bulk_change_is_tested_with_follow():
     }
     tests = "".join(path.read_text() for path in files("*.py", folders=("tests",)))
     followed = set(re.findall(r'\bsource="([\w/]+\.py)"', tests))
-    assert suggesting - followed == {BUILDER, *NARRATIONS}
+    assert suggesting - followed == NARRATIONS
