@@ -8,12 +8,11 @@ import typer
 from rich.console import Group
 from rich.text import Text
 
-from awa.batch import outline_lines, preview_outline
+from awa.batch import bulk_command, outline_lines, preview_outline
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_reason
 from awa.core.command import Command
 from awa.core.errors import DatabaseError, NotConfirmed
 from awa.core.query.rule_values import PER_EXAMPLES
-from awa.core.query.searching import search_text
 from awa.core.units.formatting import quantity
 from awa.core.units.rates import read_rate
 from awa.rules import render, service
@@ -361,8 +360,8 @@ def _show_preview(out: Output, preview: service.RulePreview, expiry: str) -> Non
         return
     if preview["running"]:
         out.say(f"Running jobs continue: {preview['running']:,}. To cancel them afterwards:")
-        running = search_text.write(preview["filter"] | {"state": "running"})
-        out.suggest("  ", Command.of("bulk", "cancel", running, "--running"))
+        running = preview["filter"] | {"state": "running"}
+        out.suggest("  ", bulk_command("cancel", running, "--running"))
     if preview["groups"]:
         per = preview["spec"]["per"]
         counts = (f"{name}: {jobs.words()}" for name, jobs in labelled(per, preview["groups"]))

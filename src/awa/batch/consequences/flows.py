@@ -14,8 +14,7 @@ from awa.batch.consequences.cases import (
     irreplaceable,
 )
 from awa.batch.kinds.effects import DELETES, EDITS, MERGES, MOVES, RERUNS, RESTORES, STOPS, TIMES
-from awa.core.command import Command
-from awa.core.query.searching import search_text
+from awa.batch.selecting.filter_arguments import bulk_command
 from awa.core.query.ties import CANVAS, HAS_OPAQUE_BODY, TIES
 from awa.core.units.formatting import exact_span
 
@@ -72,8 +71,7 @@ _CHILDREN_STAY: Final = Case(
 def _retry_of_failed(lines: str) -> str:
     """Return the command that retries workflows by their ids. No other term selects only them."""
     ids = sorted(set(map(int, lines.splitlines())))
-    search = search_text.write({"state": "failed", "ids": ids[:NAMED_MAX_WORKFLOWS]})
-    command = Command.of("bulk", "retry", search)
+    command = bulk_command("retry", {"state": "failed", "ids": ids[:NAMED_MAX_WORKFLOWS]})
     if ids[NAMED_MAX_WORKFLOWS:]:
         return f"For the first {NAMED_MAX_WORKFLOWS} of these workflows: {command}"
     return f"For these workflows: {command}"
