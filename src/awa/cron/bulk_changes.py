@@ -311,10 +311,10 @@ async def _about_targets(conn: Connection, change: Change, groups: list[Row]) ->
             warnings.append(
                 f"Schedules with {len(old):,} {noun}s get the same {noun}: {some(old)}."
             )
-    workers = await run.rows(conn, "cron/workers")
     targets = {(change.to_kind or g["kind"], change.to_queue or g["queue"]) for g in groups}
+    workers = await run.rows(conn, "cron/workers", {"targets": list({q for _, q in targets})})
     for kind, queue in sorted(targets) if workers else ():
-        serving = [w for w in workers if w["serves_all"] or queue in w["queues"]]
+        serving = [w for w in workers if queue in w["served"]]
         if not any(kind in (w["kinds"] or [kind]) for w in serving):
             hint = _spelling(change.to_kind, workers, "kinds")
             hint += _spelling(change.to_queue, workers, "queues")

@@ -67,9 +67,11 @@ SELECT awa.change_schedules(%(action)s, %(kind)s, %(search)s, %(to_kind)s, %(to_
 
 
 -- name: workers
--- Returns the kinds (null: unknown) and the queues of live workers.
+-- Returns the kinds (null: unknown) and the queues of live workers, and the targets that they serve.
 -- index: seq scan of runtimes, a small table
+-- params: targets (queues)
 SELECT DISTINCT r.kinds, ARRAY(SELECT jsonb_object_keys(r.queues)) AS queues,
-       r.all_queues_slots IS NOT NULL AS serves_all
+       ARRAY(SELECT queue FROM unnest(%(targets)s::text[]) queue
+              WHERE r.queues ? queue OR awa.takes_unnamed(r, queue)) AS served
   FROM awa.runtimes r
  WHERE r.state = 'alive' AND 'worker' = ANY (r.roles)

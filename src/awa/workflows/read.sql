@@ -88,7 +88,7 @@ SELECT g.id, g.name, g.sent_at, g.sent_by, unless_large(g.payload, 4) AS payload
 
 -- name: health
 -- Returns one row with a column for each report on the health of workflows.
--- index: workflow_inbox (added_at), workflow_chores (due_at), deferred_jobs (state, queue),
+-- index: workflow_inbox (added_at), workflow_chores (due_at), deferred_jobs_by_state,
 --        workflow_steps_rejections
 -- bound: max_rows retryable jobs; max_waiting workflows among max_rows rows of the inbox; the
 --        journals of the latest max_rejections rejections

@@ -42,7 +42,7 @@ RETURNS TABLE (kinds text[], is_named boolean)
 LANGUAGE sql STABLE AS $$
     SELECT r.kinds, r.queues ? p_queue FROM awa.runtimes r
      WHERE r.state = 'alive' AND 'worker' = ANY (r.roles)
-       AND (r.queues ? p_queue OR r.all_queues_slots IS NOT NULL)
+       AND (r.queues ? p_queue OR awa.takes_unnamed(r, p_queue))
        -- Without a leader, nobody declares a silent worker dead.
        AND (r.heartbeat_at > now() - interval '1 minute'
             OR EXISTS (SELECT FROM awa.leases l WHERE l.expires_at > now()));

@@ -152,6 +152,11 @@ BEGIN
                concurrency_limit = e.concurrency_limit
           -- `+ 0` keeps the planner from choosing an index instead of the row address.
           FROM edits e WHERE e.source = 'lane' AND r.slot + 0 = e.slot AND r.ctid = e.address
+    ), renamed AS (
+        -- A range without a kind is read again: see awa.read_lane_kinds.
+        INSERT INTO awa.lane_kinds (lane_id, read_to, kinds, seqs)
+        SELECT e.lane_id, 0, '{NULL}', ARRAY[int8range(min(e.lane_seq), max(e.lane_seq) + 1)]
+          FROM edits e WHERE e.source = 'lane' AND e.kind IS NOT NULL GROUP BY e.lane_id
     ), deferred AS (
         -- Assigning `args` fires the trigger forget_hold, so rules check held jobs again.
         UPDATE awa.deferred_jobs d

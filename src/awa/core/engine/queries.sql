@@ -68,7 +68,7 @@ SELECT l.holder AS id, t.host, t.pid, l.acquired_at, l.fence,
 -- params: before_at and before_id (null: from the newest), with_ended, queue (those that serve it,
 --         null: any), max_rows
 SELECT t.id, t.state, t.host, t.pid, t.version, t.release, t.roles, t.queues, t.started_at,
-       t.all_queues_slots,
+       t.all_queues_slots, coalesce(t.except_queues, '{}') AS except_queues,
        t.heartbeat_at, t.ended_at, t.lost_slots, t.lost_kinds, t.blocked_s, t.blocked_by,
        greatest(0, extract(epoch FROM clock_timestamp() - t.heartbeat_at))::float8
            AS heartbeat_age_s,
@@ -264,3 +264,13 @@ SELECT m.marked_by::text::bigint AS marked_by,
 -- Returns whether a transaction and all earlier ones have ended.
 -- params: txid
 SELECT pg_snapshot_xmin(pg_current_snapshot()) > %(txid)s::text::xid8 AS ended
+
+
+-- name: served_twice
+-- Returns the queues without a limit that are served both by name and with --all-queues.
+-- index: the indexes of awa.queues_served_twice
+-- bound: the bound of that function; max_rows come back
+-- params: runtime (only the queues that it serves; null: all), max_rows
+SELECT twice.queue FROM awa.queues_served_twice() twice
+ WHERE %(runtime)s::uuid IS NULL OR %(runtime)s::uuid = ANY (twice.named_by || twice.taken_by)
+ ORDER BY twice.queue LIMIT %(max_rows)s

@@ -39,9 +39,6 @@ BEGIN
     ), served AS MATERIALIZED (
         SELECT DISTINCT jsonb_object_keys(worker.queues) AS queue FROM awa.runtimes worker
          WHERE worker.state = 'alive'
-    ), served_everywhere AS MATERIALIZED (
-        SELECT DISTINCT unnest(worker.kinds) AS kind FROM awa.runtimes worker
-         WHERE worker.state = 'alive' AND worker.all_queues_slots IS NOT NULL
     ), jobs AS (
         SELECT deferred.* FROM runs CROSS JOIN LATERAL (
             SELECT deferred.job_id,
@@ -62,10 +59,12 @@ BEGIN
         SELECT in_lane.job_id, CASE WHEN meta.paused THEN 'paused'
                                     WHEN in_lane.queue NOT IN (SELECT served.queue FROM served)
                                          AND NOT EXISTS (
-                                             SELECT FROM awa.lane_rows entry
+                                             SELECT FROM awa.lane_rows entry, awa.runtimes worker
                                               WHERE entry.lane_id = in_lane.lane_id
                                                 AND entry.job_id = in_lane.job_id
-                                                AND entry.kind IN (TABLE served_everywhere))
+                                                AND worker.state = 'alive'
+                                                AND awa.would_claim(worker, in_lane.queue,
+                                                                    entry.kind))
                                     THEN 'no_worker' END
           FROM awa.lane_states_of(ARRAY(
                    SELECT generate_series(greatest(runs.first, runs.last - max_children + 1),

@@ -60,6 +60,10 @@ SELECT extract(epoch FROM (
                 THEN 'cron-backfills' END,
            CASE WHEN NOT EXISTS (SELECT FROM awa.cron_ticks t WHERE t.check_at <= k.now)
                 THEN 'cron-ticks' END,
+           CASE WHEN NOT EXISTS (SELECT FROM awa.runtimes r
+                                  WHERE r.state = 'alive' AND r.all_queues_slots IS NOT NULL)
+                     AND NOT EXISTS (SELECT FROM awa.lane_kinds)
+                THEN 'lane-kinds' END,
            CASE WHEN NOT EXISTS (SELECT FROM awa.cron_jobs)
                      AND NOT EXISTS (SELECT FROM awa.cron_declarations)
                 THEN 'cron-retirement' END], NULL) AS needless

@@ -17,6 +17,7 @@ from awa.core.engine.concurrency_keys import admit_waiting
 from awa.core.engine.inserting.task_keys import follow_workers
 from awa.core.engine.maintaining import statistics_task, stranded
 from awa.core.engine.maintaining.clock import DatabaseClock
+from awa.core.engine.maintaining.lane_kinds import KINDS_READ_MAX_JOBS, LaneKinds
 from awa.core.engine.maintaining.leases import ONCE, MaintenanceTask, RunOnce
 from awa.core.engine.maintaining.overdue import OverdueLog
 from awa.core.engine.maintaining.standbys import UnlessStandbyReads
@@ -66,6 +67,7 @@ def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
         MaintenanceTask("ageing", 5.0, AGE_MAX_LANES, reading_ring(Ageing(settings.ageing_step_s))),
         MaintenanceTask("task-options", 10.0, ONCE, follow_workers),
         MaintenanceTask("unknown-kinds", 10.0, ONCE, check_unknown_kinds),
+        MaintenanceTask("lane-kinds", 2.0, KINDS_READ_MAX_JOBS, reading_ring(LaneKinds())),
         replace(statistics_task.TASK, run_once=reading_ring(statistics_task.TASK.run_once)),
         MaintenanceTask("restore", 60.0, ONCE, partial(repair_after_restore, clock=clock)),
         MaintenanceTask(

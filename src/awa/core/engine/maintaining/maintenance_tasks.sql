@@ -243,3 +243,13 @@ DELETE FROM awa.owed_follow_ups o
 RETURNING o.id AS owed_id, o.job_id AS id, o.kind, o.queue, 'failed' AS state, o.priority,
           o.attempt, o.max_attempts, o.args::text AS args, o.tags,
           o.metadata, o.errors, o.progress, o.run_at, o.created_at, o.attempted_at, o.finalized_at
+
+
+-- name: mark_positions
+-- Returns the last position, a new mark, and whether all transactions up to a mark have ended.
+-- params: mark (a transaction ID, or null)
+-- A mark in the future is from before a restore.
+SELECT coalesce(pg_sequence_last_value('awa.job_positions'), 0) AS last_position,
+       pg_current_xact_id()::text AS mark,
+       (%(mark)s::xid8 BETWEEN pg_snapshot_xmin(pg_current_snapshot()) AND pg_current_xact_id())
+           IS NOT TRUE AS has_ended

@@ -4,12 +4,12 @@
 -- bound: the live runtimes
 -- params: queue
 WITH workers AS (
-    SELECT r.queues, r.kinds, r.all_queues_slots FROM awa.runtimes r
+    SELECT r.queues, r.kinds, awa.takes_unnamed(r, %(queue)s) AS takes_it FROM awa.runtimes r
      WHERE r.state = 'alive' AND 'worker' = ANY (r.roles)
        -- As in queues/servers: without a leader, nobody marks an unresponsive worker dead.
        AND (r.heartbeat_at > now() - interval '1 minute'
             OR EXISTS (SELECT FROM awa.leases l WHERE l.expires_at > now()))
 )
 SELECT array_agg(DISTINCT kind) FROM workers w, unnest(w.kinds) kind
- WHERE w.all_queues_slots IS NOT NULL
+ WHERE w.takes_it
    AND NOT EXISTS (SELECT FROM workers named WHERE named.queues ? %(queue)s)

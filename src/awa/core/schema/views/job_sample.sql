@@ -102,7 +102,7 @@ END;
 
 -- Returns a sample of the jobs in some states, of some queues and one priority (null: all). weight
 -- is the number of jobs that a row stands for. Running and completed jobs are not supported.
--- index: the indexes of awa.lane_windows; deferred_jobs (state, queue), finished_jobs (queue)
+-- index: the indexes of awa.lane_windows; deferred_jobs_by_state, finished_jobs (queue)
 -- bound: about p_rows rows for each state
 -- Where an index finds at most p_rows jobs, all of them are returned. Otherwise pages are sampled.
 CREATE OR REPLACE FUNCTION awa.job_sample(

@@ -14,20 +14,9 @@ BEGIN
              ORDER BY job.lane_seq DESC LIMIT 1);
 END $$;
 
--- Reads the first waiting jobs of each lane, like awa.read_kinds but for many lanes at once.
--- Returns their number, the position at which to continue, and their kinds.
--- index: ready_entries_waiting
--- bound: p_limit jobs of each lane
-CREATE OR REPLACE FUNCTION awa.front_kinds(p_lanes int[], p_limit int)
-RETURNS TABLE (lane_id int, walked int, next_seq bigint, kinds text[])
-LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
-BEGIN
-    RETURN QUERY
-    SELECT lane.id, page.*
-      FROM unnest(p_lanes) lane(id) CROSS JOIN LATERAL (
-           SELECT count(*)::int, max(job.lane_seq) + 1, array_agg(DISTINCT job.kind)
-             FROM (SELECT entry.lane_seq, entry.kind FROM awa.ready_entries entry
-                    WHERE entry.lane_id = lane.id AND entry.claim_id IS NULL
-                    ORDER BY entry.lane_seq LIMIT p_limit) job) page;
-END $$;
+-- Returns all positions of these lanes. Only each row knows whether it was claimed.
+CREATE OR REPLACE FUNCTION awa.unclaimed_spans(p_lanes int[])
+RETURNS TABLE (lane_id int, seqs int8multirange, has_tombstones boolean)
+LANGUAGE sql IMMUTABLE ROWS 10 AS $$
+    SELECT unnest(p_lanes), '{[0,9223372036854775807)}'::int8multirange, false;
+$$;

@@ -49,6 +49,36 @@ BEGIN
     END IF;
 END $$;
 
+-- Reads the first unclaimed rows of each lane, like awa.read_kinds but for many lanes at once.
+-- Returns their number, the position at which to continue, and the kinds of their jobs.
+-- index: the indexes of awa.unclaimed_spans and awa.read_kinds
+-- bound: p_limit rows of each lane
+CREATE OR REPLACE FUNCTION awa.front_kinds(p_lanes int[], p_limit int)
+RETURNS TABLE (lane_id int, walked int, next_seq bigint, kinds text[])
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
+#variable_conflict use_column
+BEGIN
+    RETURN QUERY
+    WITH fronts AS MATERIALIZED (
+        SELECT * FROM awa.unclaimed_spans(p_lanes)
+    )
+    SELECT front.lane_id, page.*
+      FROM fronts front CROSS JOIN LATERAL (
+           SELECT count(*)::int, max(job.lane_seq) + 1, array_agg(DISTINCT job.kind)
+             FROM (SELECT entry.* FROM unnest(front.seqs) span CROSS JOIN LATERAL (
+                       SELECT entry.lane_seq, entry.kind FROM awa.lane_rows entry
+                        WHERE entry.lane_id = front.lane_id AND entry.unclaimed
+                          AND entry.lane_seq >= lower(span) AND entry.lane_seq < upper(span)
+                        ORDER BY entry.lane_seq LIMIT p_limit) entry
+                    LIMIT p_limit) job) page
+     WHERE NOT front.has_tombstones
+    UNION ALL
+    SELECT front.lane_id, page.walked, page.next_seq, page.other_kinds
+      FROM fronts front, awa.read_kinds(front.lane_id, '{}', 0, p_limit) page
+     WHERE front.has_tombstones;
+END $$;
+
 -- Returns whether jobs wait in these lanes, and all that a claim may reach have these kinds.
 -- index: the indexes of awa.front_kinds
 -- bound: p_limit and awa.front_jobs() rows of each lane
@@ -190,10 +220,29 @@ BEGIN
     END LOOP;
 END $$;
 
+-- Returns whether a rule holds available jobs of these kinds in a queue.
+-- index: deferred_jobs_by_state
+-- bound: one probe for each kind
+-- The subquery and the row comparison rule out the other indexes, which lack the kind.
+CREATE OR REPLACE FUNCTION awa.is_holding_kinds(p_rule uuid, p_queue text, p_kinds text[])
+RETURNS boolean
+LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM unnest(p_kinds) own(kind) CROSS JOIN LATERAL (
+            SELECT held.kind, held.held_by FROM awa.deferred_jobs held
+             WHERE nullif(held.state, 'scheduled') IS NOT NULL
+               AND held.state = (SELECT 'available') AND held.queue = p_queue
+               AND (held.kind, held.held_by) >= (own.kind, p_rule)
+             ORDER BY held.kind, held.held_by LIMIT 1) held
+         WHERE (held.kind, held.held_by) = (own.kind, p_rule));
+END $$;
+
 -- Returns the queues in which a limit or a fair rule holds jobs of these kinds. Only claims release
 -- such jobs, so their lanes may be empty.
--- index: deferred_jobs_held
--- bound: awa.front_jobs() jobs for each such rule and queue
+-- index: deferred_jobs_held, deferred_jobs_by_state
+-- bound: one probe for each such rule, queue and kind
 CREATE OR REPLACE FUNCTION awa.queues_holding_kinds(p_kinds text[]) RETURNS SETOF text
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
@@ -209,9 +258,5 @@ BEGIN
              ORDER BY held.queue, held.priority, held.run_at, held.job_id LIMIT 1) held
     )
     SELECT DISTINCT holding.queue FROM holding
-     WHERE EXISTS (SELECT FROM (SELECT held.kind FROM awa.deferred_jobs held
-                                 WHERE held.held_by = holding.rule_id AND held.queue = holding.queue
-                                 ORDER BY held.priority, held.run_at, held.job_id
-                                 LIMIT awa.front_jobs()) front
-                    WHERE front.kind = ANY (p_kinds));
+     WHERE holding.queue <> '' AND awa.is_holding_kinds(holding.rule_id, holding.queue, p_kinds);
 END $$;

@@ -1,29 +1,73 @@
--- Which workers serve a queue: those that name it, and those that serve all queues and know the
--- kinds of its jobs.
+-- Which workers serve a queue: those that name it, and those that serve all queues, have no
+-- exception for it, and know the kinds of its jobs.
+
+-- Returns whether a queue matches one of these patterns, in which only `*` is special.
+CREATE OR REPLACE FUNCTION awa.is_excepted(p_queue text, p_patterns text[]) RETURNS boolean
+LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM unnest(p_patterns) pattern
+         WHERE p_queue LIKE replace(regexp_replace(pattern, '[!%_]', E'!\\&', 'g'), '*', '%')
+               ESCAPE '!');
+END $$;
+
+-- Returns whether a runtime looks for its kinds in a queue that it doesn't name.
+CREATE OR REPLACE FUNCTION awa.takes_unnamed(r awa.runtimes, p_queue text) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN r.all_queues_slots IS NOT NULL AND NOT r.queues ? p_queue
+       AND (r.except_queues IS NULL OR NOT awa.is_excepted(p_queue, r.except_queues));
 
 -- Returns whether a runtime would claim a job of this queue and kind.
 CREATE OR REPLACE FUNCTION awa.would_claim(r awa.runtimes, p_queue text, p_kind text)
 RETURNS boolean
 LANGUAGE sql IMMUTABLE
-    RETURN r.queues ? p_queue OR (r.all_queues_slots IS NOT NULL AND p_kind = ANY (r.kinds));
+    RETURN r.queues ? p_queue
+        OR (p_kind = ANY (r.kinds) AND (p_kind = ANY (r.common_kinds)) IS NOT TRUE
+            AND awa.takes_unnamed(r, p_queue));
 
 -- Returns the live workers that serve these queues without naming them. A worker counts if it knows
--- one of a queue's first kinds, or if the queue is empty.
--- index: runtimes_unsettled, the indexes of awa.front_kinds; deferred_jobs (queue, job_id) of parked
---        jobs
--- bound: 20 jobs of each lane, and 20 parked ones of each queue; nothing without such workers
+-- the kind of an available job, if it runs a job of the queue, or if no job is available.
+-- index: runtimes_unsettled, the indexes of awa.queue_kinds and awa.open_attempts; deferred_jobs
+--        (queue, job_id) of parked jobs
+-- bound: the bound of awa.queue_kinds, and the jobs of such workers; nothing without such workers
 -- params: queues (null: all that have lanes or parked jobs)
 CREATE OR REPLACE FUNCTION awa.all_queues_workers(p_queues text[])
 RETURNS TABLE (queue text, runtime_id uuid, is_empty boolean)
 LANGUAGE plpgsql VOLATILE ROWS 10 AS $$
 #variable_conflict use_column
-DECLARE
-    sample_jobs constant int := 20;
 BEGIN
     PERFORM FROM awa.runtimes r WHERE r.state = 'alive' AND r.all_queues_slots IS NOT NULL;
     IF NOT FOUND THEN
         RETURN;
     END IF;
+    RETURN QUERY
+    WITH unnamed AS MATERIALIZED (
+        SELECT * FROM awa.unnamed_queues(p_queues)
+    ), available AS MATERIALIZED (
+        SELECT job.queue, array_agg(job.kind) AS kinds
+          FROM awa.queue_kinds(ARRAY(SELECT unnamed.queue FROM unnamed)) job GROUP BY job.queue
+    )
+    SELECT unnamed.queue, r.id, available.kinds IS NULL
+      FROM unnamed LEFT JOIN available USING (queue)
+      JOIN awa.runtimes r ON r.state = 'alive' AND awa.takes_unnamed(r, unnamed.queue)
+     WHERE available.kinds IS NULL
+        OR EXISTS (SELECT FROM unnest(available.kinds) kind
+                    WHERE awa.would_claim(r, unnamed.queue, kind))
+        OR (r.id, unnamed.queue) IN (
+               SELECT worker.id, lane.queue FROM awa.runtimes worker,
+                      awa.open_attempts(worker.id, worker.open_since - interval '1 second') running
+                 JOIN awa.lanes lane USING (lane_id)
+                WHERE worker.state = 'alive' AND worker.all_queues_slots IS NOT NULL);
+END $$;
+
+-- Returns those of the queues in which a live worker looks for its kinds without naming them.
+-- index: runtimes_unsettled; deferred_jobs (queue, job_id) of parked jobs
+-- bound: the queues, times the live runtimes
+-- params: as awa.all_queues_workers
+CREATE OR REPLACE FUNCTION awa.unnamed_queues(p_queues text[]) RETURNS TABLE (queue text)
+LANGUAGE plpgsql VOLATILE ROWS 100 AS $$
+#variable_conflict use_column
+BEGIN
     IF p_queues IS NULL THEN
         p_queues := ARRAY(
             WITH RECURSIVE parked(queue) AS (
@@ -38,23 +82,9 @@ BEGIN
             SELECT lane.queue FROM awa.lanes lane);
     END IF;
     RETURN QUERY
-    WITH lanes AS MATERIALIZED (
-        SELECT lane.lane_id, lane.queue FROM awa.lanes lane WHERE lane.queue = ANY (p_queues)
-    ), first_jobs AS (
-        SELECT lanes.queue, unnest(front.kinds) AS kind
-          FROM awa.front_kinds(ARRAY(SELECT lanes.lane_id FROM lanes), sample_jobs) front
-          JOIN lanes USING (lane_id)
-        UNION ALL
-        SELECT q.queue, parked.kind FROM unnest(p_queues) q(queue) LEFT JOIN LATERAL (
-            SELECT d.kind FROM awa.deferred_jobs d WHERE d.queue = q.queue AND d.state = 'available'
-             ORDER BY d.job_id LIMIT sample_jobs) parked ON true
-    ), given AS MATERIALIZED (
-        SELECT job.queue, array_agg(job.kind) FILTER (WHERE job.kind IS NOT NULL) AS kinds
-          FROM first_jobs job GROUP BY job.queue
-    )
-    SELECT given.queue, r.id, given.kinds IS NULL FROM given, awa.runtimes r
-     WHERE r.state = 'alive' AND r.all_queues_slots IS NOT NULL AND NOT r.queues ? given.queue
-       AND (given.kinds IS NULL OR given.kinds && r.kinds);
+    SELECT DISTINCT given.queue FROM unnest(p_queues) given(queue)
+     WHERE EXISTS (SELECT FROM awa.runtimes r
+                    WHERE r.state = 'alive' AND awa.takes_unnamed(r, given.queue));
 END $$;
 
 -- Returns the live runtimes with each queue that they name, or in which they have jobs to run.
@@ -65,4 +95,48 @@ LANGUAGE sql VOLATILE ROWS 100 AS $$
     SELECT r.id, jsonb_object_keys(r.queues) FROM awa.runtimes r WHERE r.state = 'alive'
     UNION ALL
     SELECT w.runtime_id, w.queue FROM awa.all_queues_workers(NULL) w WHERE NOT w.is_empty;
+$$;
+
+-- Returns the kinds of available jobs that the workers which serve all queues leave in their place,
+-- and that no other worker claims. A worker that names a queue claims all kinds, and returns those
+-- that it doesn't know: see awa.unknown_kinds.
+-- index: runtimes_unsettled, the indexes of awa.queue_kinds
+-- bound: the bound of awa.queue_kinds; nothing without such workers
+-- params: as awa.all_queues_workers
+CREATE OR REPLACE FUNCTION awa.unclaimed_kinds(p_queues text[])
+RETURNS TABLE (queue text, kind text)
+LANGUAGE plpgsql VOLATILE ROWS 10 AS $$
+BEGIN
+    PERFORM FROM awa.runtimes r WHERE r.state = 'alive' AND r.all_queues_slots IS NOT NULL;
+    IF NOT FOUND THEN
+        RETURN;
+    END IF;
+    RETURN QUERY
+    SELECT job.queue, job.kind
+      FROM awa.queue_kinds(ARRAY(SELECT * FROM awa.unnamed_queues(p_queues))) job
+     WHERE NOT EXISTS (SELECT FROM awa.runtimes r
+                        WHERE r.state = 'alive' AND awa.would_claim(r, job.queue, job.kind));
+END $$;
+
+-- Returns each queue without a limit that one live worker names, and in which another one runs the
+-- same kinds because it serves all queues. The first worker's slots and rate don't bind the second.
+-- index: runtimes_unsettled, queue_meta primary key
+-- bound: the distinct queues and kinds of the live runtimes, times those that serve all queues
+CREATE OR REPLACE FUNCTION awa.queues_served_twice()
+RETURNS TABLE (queue text, named_by uuid[], taken_by uuid[])
+LANGUAGE sql STABLE ROWS 10 AS $$
+    WITH named AS MATERIALIZED (
+        SELECT name.queue, r.kinds, array_agg(r.id) AS ids
+          FROM awa.runtimes r, jsonb_object_keys(r.queues) name(queue)
+         WHERE r.state = 'alive' AND NOT r.stopping GROUP BY name.queue, r.kinds
+    ), pairs AS (
+        SELECT named.queue, named.ids, r.id FROM named JOIN awa.runtimes r
+            ON r.state = 'alive' AND NOT r.stopping AND awa.takes_unnamed(r, named.queue)
+         WHERE EXISTS (SELECT FROM unnest(named.kinds) kind
+                        WHERE awa.would_claim(r, named.queue, kind))
+           AND NOT EXISTS (SELECT FROM awa.queue_meta m WHERE m.queue = named.queue
+                              AND coalesce(m.max_running, m.rate_limit) IS NOT NULL)
+    )
+    SELECT pairs.queue, array_agg(DISTINCT named_id), array_agg(DISTINCT pairs.id)
+      FROM pairs, unnest(pairs.ids) named_id GROUP BY pairs.queue;
 $$;
