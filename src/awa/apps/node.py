@@ -193,7 +193,14 @@ def _warn_about_unused(queues: Iterable[QueueOptions], tasks: Tasks) -> None:
     """Log a warning for each queue that no task uses, such as a misspelt one."""
     task_queues = tasks.queues()
     named = {queue.queue for queue in queues if not isinstance(queue, OtherQueues)}
-    unused = sorted(named - task_queues)
+    patterns = {name for name in named - task_queues if "*" in name}
+    for name in sorted(patterns):
+        log.warning(
+            "%r is the name of a queue, not a pattern; to serve every queue, use --all-queues, or "
+            "all_queues=True in Python",
+            name,
+        )
+    unused = sorted(named - task_queues - patterns)
     if not unused or not tasks.knows_all:
         return
     if not task_queues:

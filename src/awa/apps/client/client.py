@@ -165,6 +165,7 @@ class RunMethods(ScheduleMethods, RuleMethods):
         roles: Iterable[str] | None = None,
         all_queues: bool = False,
         all_queues_slots: int | None = None,
+        except_queues: Iterable[str] | None = None,
     ) -> None:
         """Start a worker, which runs jobs in the background until `shutdown`.
 
@@ -191,6 +192,8 @@ class RunMethods(ScheduleMethods, RuleMethods):
                 their own.
             all_queues_slots: The number of those slots. Defaults to 10, or to `max_workers` if
                 that is lower or no queue is named.
+            except_queues: The queues that `all_queues` leaves alone, such as those that have a
+                worker of their own. `*` matches any text. The named queues aren't affected.
 
         Raises:
             ValidationError: If a queue or role is invalid.
@@ -209,7 +212,7 @@ class RunMethods(ScheduleMethods, RuleMethods):
         if self._node is not None:
             raise Conflict("this client has already been started", hint="shut it down first")
         checked_roles = None if roles is None else _roles(roles)
-        queues = with_all_queues(queues, all_queues, all_queues_slots)
+        queues = with_all_queues(queues, all_queues, all_queues_slots, except_queues)
         node = self._make_node(queues, checked_roles, max_workers)
         if roles is None and not queues and (self.tasks.queues() or self.schedules):
             log.warning(

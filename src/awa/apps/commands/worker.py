@@ -45,7 +45,7 @@ from awa.apps.worker.support.options import (
     QueueOptions,
     queue_options,
 )
-from awa.core.all_queues import with_all_queues
+from awa.core.all_queues import check_exceptions, with_all_queues
 from awa.core.checks import QUEUE_DEFAULT, check_queue
 from awa.core.db.own_pool import release_client_pools
 from awa.core.errors import ValidationError, nearest
@@ -139,6 +139,14 @@ AllQueuesSlots = Annotated[
         "--max-workers if that is lower.",
     ),
 ]
+ExceptQueues = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="PATTERN",
+        help="A queue that --all-queues leaves alone, such as one with its own worker. * matches "
+        "any text. Repeatable.",
+    ),
+]
 Processes = Annotated[
     int,
     typer.Option(
@@ -196,6 +204,7 @@ def run(
     queue: Queues = None,
     all_queues: AllQueues = False,
     all_queues_slots: AllQueuesSlots = None,
+    except_queue: ExceptQueues = None,
     max_workers: MaxWorkers = None,
     roles: Annotated[
         str,
@@ -222,7 +231,8 @@ def run(
     role_names = _roles(roles)
     if burst:
         _check_burst(role_names, reload=reload)
-    _check_all_queues(role_names, all_queues_slots, all_queues=all_queues)
+    exceptions = check_exceptions(except_queue or (), "--except-queue")
+    _check_all_queues(role_names, all_queues_slots, exceptions, all_queues=all_queues)
     max_bytes = None if max_memory is None else memory_bytes(max_memory, "--max-memory")
     limits = max_jobs_per_process, max_bytes
     has_both = set(role_names) == set(ROLES)
@@ -253,7 +263,8 @@ def run(
         prepare_for_crashes(application, link, load, options)
         specs = []
         if "worker" in role_names:
-            specs = with_all_queues(_queues(application, queue_specs), all_queues, all_queues_slots)
+            named = _queues(application, queue_specs)
+            specs = with_all_queues(named, all_queues, all_queues_slots, exceptions)
         # Checked here for the output. The client checks it again.
         queues = queue_options(specs, max_workers)
         run_client(
@@ -369,7 +380,11 @@ def _check_burst(roles: Sequence[str], *, reload: bool) -> None:
         raise ValidationError("--burst needs the role worker", hint="add it to --roles")
 
 
-def _check_all_queues(roles: Sequence[str], slots: int | None, *, all_queues: bool) -> None:
+def _check_all_queues(
+    roles: Sequence[str], slots: int | None, exceptions: Sequence[str], *, all_queues: bool
+) -> None:
+    if exceptions and not all_queues:
+        raise ValidationError("--except-queue needs --all-queues", hint="add that option")
     if slots is not None and not all_queues:
         raise ValidationError("--all-queues-slots needs --all-queues", hint="add that option")
     if all_queues and "worker" not in roles:
@@ -410,6 +425,7 @@ def _announce(
         running["max_workers"] = max_workers
     if others is not None:
         running["all_queues_slots"] = others.max_workers
+        running["except_queues"] = list(others.exceptions)
     activity = _activity(named, others, roles, max_workers)
     words = f"{activity[:1].upper()}{activity[1:]}."
     if config is not None and config.processes > 1:
@@ -441,7 +457,10 @@ def _activity(
             f"{options.queue} ({options.max_workers} at a time)" for options in queues
         )
         limit = f", {max_workers} together" if max_workers is not None else ""
-        rest = f", and on all other queues ({others.max_workers} at a time)," if others else ""
+        rest = ""
+        if others is not None:
+            excepted = f" except {', '.join(others.exceptions)}" if others.exceptions else ""
+            rest = f", and on all other queues{excepted} ({others.max_workers} at a time),"
         parts.append(f"working on {names}{limit}{rest}")
     if "maintenance" in roles:
         parts.append("running maintenance when elected")

@@ -62,6 +62,7 @@ def _line(row: Row) -> Row:
     queues = [f"{queue}={slots}" for queue, slots in row["queues"].items()]
     if row["all_queues_slots"]:
         queues.append(f"all others={row['all_queues_slots']}")
+        queues += [f"except {pattern}" for pattern in row["except_queues"]]
     return row | {
         "state": f"{state}, leader" if row["is_leader"] else state,
         "queues": "\n".join(queues) or None,

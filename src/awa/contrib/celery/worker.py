@@ -178,9 +178,11 @@ class CeleryClient(AsyncClient):
         roles: Iterable[str] | None = None,
         all_queues: bool = False,
         all_queues_slots: int | None = None,
+        except_queues: Iterable[str] | None = None,
     ) -> None:
         """Start the worker, with a process for each slot, and log what differs from Celery."""
-        options = queue_options(with_all_queues(queues, all_queues, all_queues_slots), max_workers)
+        specs = with_all_queues(queues, all_queues, all_queues_slots, except_queues)
+        options = queue_options(specs, max_workers)
         if not options or self._node is not None:  # only maintenance, or a mistake
             await super().start(options, max_workers=max_workers, roles=roles)
             return

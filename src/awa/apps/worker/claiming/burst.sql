@@ -30,12 +30,14 @@ SELECT EXISTS (SELECT FROM awa.lane_waiting w WHERE w.queue = ANY (ARRAY(TABLE s
            EXISTS (SELECT FROM awa.deferred_jobs d
                     WHERE d.run_at <= now() AND d.state IN ('scheduled', 'retryable')
                       AND (d.queue IN (TABLE served)
-                           OR d.kind IN (TABLE own_kinds) AND d.queue NOT IN (TABLE paused)))
+                           OR d.kind IN (TABLE own_kinds) AND d.queue NOT IN (TABLE paused)
+                              AND awa.would_claim(own, d.queue, d.kind)))
         OR EXISTS (SELECT FROM awa.cron_jobs c WHERE c.due_at <= now()
                       AND c.paused_at IS NULL AND c.retired_at IS NULL)
         OR EXISTS (SELECT FROM awa.workflow_inbox i JOIN awa.deferred_jobs d
                        ON d.job_id = i.workflow_id
                     WHERE i.unread
                       AND (d.queue IN (TABLE served)
-                           OR d.kind IN (TABLE own_kinds) AND d.queue NOT IN (TABLE paused))))
+                           OR d.kind IN (TABLE own_kinds) AND d.queue NOT IN (TABLE paused)
+                              AND awa.would_claim(own, d.queue, d.kind))))
   FROM awa.runtimes own, leader WHERE own.id = %(runtime)s

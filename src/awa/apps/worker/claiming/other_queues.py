@@ -34,12 +34,18 @@ class OtherQueuesLoop(QueueLoop):
     def __init__(self, worker: WorkerContext, options: OtherQueues) -> None:
         super().__init__(worker, options)
         self._may_claim_ahead = self.slots.goes_ahead = False
+        self._others = options
         self._turns = QueueTurns()
         self._search = QueueSearch(worker, options, self._found)
 
     async def register(self, conn: Connection, runtime_id: UUID) -> None:
         """Record that this runtime serves all queues, for previews and the doctor."""
-        params = {"runtime": runtime_id, "slots": self.options.max_workers}
+        params = {
+            "runtime": runtime_id,
+            "slots": self.options.max_workers,
+            "exceptions": list(self._others.exceptions) or None,
+            "common_kinds": sorted(self._others.common_kinds),
+        }
         await run.count(conn, "claiming/record_all_queues", params)
 
     async def run(self) -> None:

@@ -123,6 +123,7 @@ class QueueSearch:
         self.retry: Retry = Retry("looking for queues with jobs")
         self._worker = worker
         self._named = list(options.named)
+        self._exceptions = list(options.exceptions)
         self._common_kinds = options.common_kinds
         self._on_found = on_found
         self._arrivals = _Arrivals()
@@ -205,6 +206,7 @@ class QueueSearch:
             "runtime": self._worker.ledger.runtime_id,
             "kinds": self._kinds,
             "named": self._named,
+            "exceptions": self._exceptions,
             "seen": arrivals.seen,
             "settled": arrivals.settled,
             "mark": arrivals.mark,

@@ -1,8 +1,11 @@
 -- name: record_all_queues
 -- Records that a runtime also serves the queues that it doesn't name.
 -- index: runtimes primary key
--- params: runtime, slots
-UPDATE awa.runtimes SET all_queues_slots = %(slots)s WHERE id = %(runtime)s
+-- params: runtime, slots, exceptions (null: none), common_kinds
+UPDATE awa.runtimes
+   SET all_queues_slots = %(slots)s, except_queues = %(exceptions)s::text[],
+       common_kinds = %(common_kinds)s::text[]
+ WHERE id = %(runtime)s
 
 
 -- name: arrivals
@@ -11,8 +14,12 @@ UPDATE awa.runtimes SET all_queues_slots = %(slots)s WHERE id = %(runtime)s
 -- index: the indexes of awa.find_arrivals, awa.queues_holding_kinds and awa.unknown_kinds
 -- bound: the bounds of these functions, and the paused lanes
 -- params: runtime, kinds; named, seen, settled, mark (see awa.find_arrivals); paused (lanes);
---         max_kinds
-SELECT found.last_position, found.mark::text, found.seen::text, found.lanes,
+--         exceptions (patterns of queues), max_kinds
+SELECT found.last_position, found.mark::text, found.seen::text,
+       ARRAY(SELECT lane.lane_id FROM awa.lanes lane
+              WHERE lane.lane_id = ANY (found.lanes)
+                AND NOT awa.is_excepted(lane.queue, %(exceptions)s::text[])
+              ORDER BY lane.lane_id) AS lanes,
        pg_postmaster_start_time() AS server_started_at,
        ARRAY(SELECT lane.lane_id FROM awa.lanes lane
               WHERE lane.lane_id = ANY (%(paused)s::int[])
@@ -25,6 +32,7 @@ SELECT found.last_position, found.mark::text, found.seen::text, found.lanes,
                       WHERE returned.kind = ANY (%(kinds)s::text[]) AND returned.knowing > 0)
                     held(queue)
               WHERE held.queue <> ALL (%(named)s::text[])
+                AND NOT awa.is_excepted(held.queue, %(exceptions)s::text[])
                 AND NOT awa.is_paused_for(held.queue, %(runtime)s)) AS holding
   FROM awa.find_arrivals(%(named)s::text[], %(seen)s::pg_snapshot, %(settled)s::bigint,
                          %(mark)s::xid8) found

@@ -49,6 +49,8 @@ class OtherQueues(QueueOptions):
     """All queues except the `named` ones. Their slots are no part of the worker's `max_workers`."""
 
     named: tuple[str, ...]
+    exceptions: tuple[str, ...] = ()
+    """Patterns of further queues that the worker leaves alone. See awa.is_excepted."""
     common_kinds: frozenset[str] = frozenset()
     """Kinds that other applications have too, and that the worker runs only in named queues."""
 
@@ -95,7 +97,7 @@ def queue_options(specs: Iterable[QueueSpec], max_workers: int | None = None) ->
     options: list[QueueOptions] = []
     for index, spec in enumerate(specs):
         if isinstance(spec, AllQueues):  # the last item
-            options.append(_other_queues(spec.slots, options, max_workers))
+            options.append(_other_queues(spec, options, max_workers))
             continue
         try:
             options.append(_read_queue(spec, max_workers))
@@ -114,8 +116,15 @@ def queue_options(specs: Iterable[QueueSpec], max_workers: int | None = None) ->
     return options
 
 
-def _other_queues(slots: int | None, named: list[QueueOptions], total: int | None) -> OtherQueues:
+def _other_queues(spec: AllQueues, named: list[QueueOptions], total: int | None) -> OtherQueues:
     """Return the options of the other queues. Without named queues, `total` is their slots."""
+    if any(queue.queue == OTHER_QUEUES for queue in named):
+        raise invalid_field(
+            "queues",
+            f"{OTHER_QUEUES!r} is the name of a queue, not a pattern; leave it out, because the "
+            "worker serves all queues anyway",
+        )
+    slots = spec.slots
     if slots is not None:
         check_whole_number(slots, "all_queues_slots", 1, MAX_WORKERS_MAX)
     if total is not None and not named:
@@ -129,6 +138,7 @@ def _other_queues(slots: int | None, named: list[QueueOptions], total: int | Non
         queue=OTHER_QUEUES,
         max_workers=slots or min(MAX_WORKERS_DEFAULT, total or MAX_WORKERS_DEFAULT),
         named=tuple(queue.queue for queue in named),
+        exceptions=spec.exceptions,
     )
 
 
