@@ -173,6 +173,7 @@ _RUNTIME: dict[str, Any] = {
     "roles": ["maintenance", "worker"],
     "queues": {"email": 50},
     "all_queues_slots": None,
+    "except_queues": [],
     "started_at": "2026-06-01T08:00:00Z",
     "heartbeat_at": "2026-06-01T09:30:00Z",
     "heartbeat_age_s": 1.2,

@@ -158,7 +158,7 @@ SELECT 'backlog' AS place, k.kind, 'available' AS state, coalesce(k.queue, l.que
 -- name: retried_kinds
 -- Returns the kinds and queues of the jobs that wait for a retry, and whether their latest attempts
 -- have only asked for that.
--- index: deferred_jobs (state, queue), deferred_jobs (queue, job_id)
+-- index: deferred_jobs_by_state, deferred_jobs (queue, job_id)
 -- bound: max_rows jobs, and the errors of 20 for each kind and queue
 -- params: max_rows
 SELECT k.kind, k.queue, (

@@ -117,7 +117,7 @@ def about_unserved(unserved: list[Row]) -> Iterator[Finding]:
 
 def _new_queue(row: Row) -> str:
     """Return the task's queue if it has a worker, or the only possible one, or a placeholder."""
-    served: list[str] = row["queues_of_kind"]
+    served: list[str] = [queue for queue in row["queues_of_kind"] if queue is not None]
     task_queue: str = json.loads(row["task_options"] or "{}").get("queue", QUEUE_DEFAULT)
     if task_queue in served:
         return task_queue

@@ -19,13 +19,15 @@ WITH RECURSIVE active AS NOT MATERIALIZED (
     SELECT DISTINCT r.kinds, q.queue FROM awa.runtimes r, jsonb_object_keys(r.queues) q(queue)
      WHERE r.state = 'alive' AND 'worker' = ANY (r.roles)
     UNION
-    SELECT r.kinds, NULL FROM awa.runtimes r  -- null stands for all queues
+    SELECT r.kinds, NULL FROM awa.runtimes r  -- null stands for the queues that it doesn't name
      WHERE r.state = 'alive' AND r.all_queues_slots IS NOT NULL
 ), unserved AS MATERIALIZED (
     SELECT t.kind, t.queue FROM (SELECT * FROM targets LIMIT %(max_rows)s) t
      WHERE EXISTS (TABLE workers) AND NOT EXISTS (
-           SELECT FROM workers w
-            WHERE (w.queue = t.queue) IS NOT FALSE AND (w.kinds IS NULL OR t.kind = ANY (w.kinds)))
+           SELECT FROM awa.runtimes r
+            WHERE r.state = 'alive' AND 'worker' = ANY (r.roles)
+              AND (r.kinds IS NULL OR t.kind = ANY (r.kinds))
+              AND awa.would_claim(r, t.queue, t.kind))
 )
 SELECT u.kind, u.queue, s.*,
        ARRAY(SELECT DISTINCT w.queue FROM workers w
