@@ -82,7 +82,8 @@ async def test_jobs_behind_a_failure_are_no_backlog(world, api):
     assert await found(world, "long_wait") == []
     lanes = await queues.run_queries(world.conn, {"lanes": queues.backlog_query(None)})
     backlog = (await queues.whole_backlog(world.conn, None, lanes["lanes"]))["default"]
-    assert (backlog.blocked.jobs, backlog.moving) == (6, 3)
+    outlook = (await queues.outlooks(world.conn, {"default": backlog}))["default"]
+    assert (backlog.blocked.jobs, outlook["runnable"].jobs) == (6, 3)
     assert "Behind them: 6 jobs" in (await api.get("/queues/default")).text
 
 

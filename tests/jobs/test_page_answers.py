@@ -7,10 +7,9 @@ from typing import Any
 import pytest
 
 import awa
-from awa.core.db import run
 from awa.core.units.formatting import STATES
 from awa.dead_letters import service as dead_letters
-from awa.jobs import pages, table
+from awa.jobs import live_status, pages, table
 from awa.monitoring.diagnosing import diagnosis, queue_findings
 from awa.queues import service
 from tests.fixtures.engine import World
@@ -18,18 +17,9 @@ from tests.fixtures.failures import fail
 from tests.fixtures.pages import Visit, Visitor
 from tests.fixtures.reading import Page
 from tests.fixtures.site import SETTINGS
+from tests.fixtures.statistics import record_minute
 from tests.fixtures.waiting import eventually
 from tests.jobs.slow_handler import slow
-
-
-async def record_minute(world: World, queue: str, started: int, retried: int = 0) -> None:
-    """Store the statistics of a minute, dated ahead so that they stay current."""
-    await world.conn.execute("UPDATE awa.activity_state SET until = now() + '1 h'")
-    await world.conn.execute(
-        "INSERT INTO awa.activity SELECT until, scope, name, 60, 0, %s, %s, 0, %s, 0, 0, '{}', '{}'"
-        " FROM awa.activity_state, (VALUES ('all', ''), ('queue', %s)) s(scope, name)",
-        [started, started - retried, retried, queue],
-    )
 
 
 def names(page: Page) -> list[str]:
@@ -285,9 +275,8 @@ async def test_estimate_allows_for_aged_jobs_with_a_lower_priority(
 async def test_interrupted_job_is_ahead_of_its_backlog(world: World) -> None:
     ids = await world.enqueue(4)
     await world.finish(await world.claim(1), "returned", metadata={"_awa_resumes": True})
-    params = [{"id": job_id, "queue": "default", "sample": 100} for job_id in ids]
-    ahead = [await run.row(world.conn, "jobs/ahead", one) for one in params]
-    assert [row["jobs"] for row in ahead] == [0, 1, 2, 3]
+    waits = [await live_status.wait_of(world.conn, await world.job(job_id)) for job_id in ids]
+    assert [wait["ahead"].jobs for wait in waits] == [0, 1, 2, 3]
 
 
 async def test_jobs_that_wait_for_their_key_are_not_ahead_of_a_new_job(

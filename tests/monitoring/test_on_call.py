@@ -4,19 +4,20 @@ import asyncio
 import json
 import shlex
 from datetime import UTC, datetime, timedelta
-from types import SimpleNamespace
 from zoneinfo import ZoneInfo
 
 import pytest
 
+from awa import queues
 from awa.core.db.reading import run_queries
 from awa.core.query.finding import causes
 from awa.core.query.finding.variants import variants
-from awa.core.units.formatting import Count, brief, outlook_words
+from awa.core.units.formatting import Count, brief
 from awa.core.units.times import InvalidTime, typed_time
 from awa.monitoring.diagnosing import diagnosis, queue_findings
 from awa.queues import read, service
 from tests.fixtures.failures import fail
+from tests.fixtures.statistics import record_minute
 
 
 def errors_of(messages):
@@ -142,30 +143,34 @@ def test_unclear_times_are_refused(text):
         typed_time(text, NOW, UTC, past=False)
 
 
-async def test_growing_queue_is_not_called_keeping_up(world, awa):
+@pytest.mark.parametrize(
+    ("arrived", "started", "keeps_up", "summary"),
+    [
+        (1200, 600, False, "is growing; without new jobs, it would be empty in about 10 s"),
+        (600, 1200, True, "will be empty in about 10 s"),
+        (0, 60_000, True, "will be empty in under 1 s"),
+        (0, 10, False, "will be empty in about 10 min"),
+        (0, 0, False, "has no estimate, because no recent starts are recorded yet"),
+    ],
+)
+async def test_only_a_short_wait_is_called_keeping_up(world, arrived, started, keeps_up, summary):
     await world.conn.execute("""UPDATE awa.runtimes SET queues = '{"a": 1}'""")
     await world.enqueue(100, "a")
-    fresh = SimpleNamespace(is_known=True, seconds=10, rate=float)
+    await record_minute(world, "a", started, arrived=arrived)
     facts = await run_queries(world.conn, diagnosis.queries(30))
-    waiting = await read.whole_backlog(world.conn, None, facts["lanes"])
+    waiting = await queues.whole_backlog(world.conn, None, facts["lanes"])
+    facts |= await queue_findings.sample_backlogs(world.conn, facts, waiting)
 
-    def title(arrived, started):
-        rates = {"a": {"arrived": arrived, "started": started, "completed": started}}
-        seen = facts | {"rates": rates, "statistics": fresh}
-        (finding,) = queue_findings.about_queues(seen, waiting)
-        return finding.title, outlook_words({"paused": False, **read.flow(100, rates["a"], fresh)})
+    (finding,) = queue_findings.all_clear(facts, [])
 
-    assert title(20, 10) == (
-        "More jobs arrive than start in a",
-        "is growing; without new jobs, it would be empty in about 10 s",
-    )
-    assert title(10, 20) == ("All queues are keeping up", "will be empty in about 10 s")
-    assert "keeping up" not in title(0, 0)[0]
-    assert "recorded" in title(0, 0)[1]  # jobs may have started since the last statistics
+    assert finding.title.startswith("All queues are keeping up" if keeps_up else "No job has")
+    assert queues.summary(facts["outlooks"]["a"]) == summary
+
+
+async def test_status_gives_no_estimate_without_a_basis(world, awa):
+    await world.conn.execute("""UPDATE awa.runtimes SET queues = '{"a": 1}'""")
+    await world.enqueue(100, "a")
     assert "a (100 waiting) has no known rate" in (await asyncio.to_thread(awa, "status")).out
-
-
-def test_queue_without_a_worker_gets_no_estimate():
-    queue = {"paused": False, "empty_in_s": 35.0, "worked_off_in_s": 30.0}
-    assert outlook_words(queue | {"workers": 1}) == "will be empty in about 35 s"
-    assert outlook_words(queue | {"workers": 0}) == "won't get shorter until a worker serves it"
+    await record_minute(world, "a", 600)
+    await world.conn.execute("UPDATE awa.runtimes SET queues = '{}'")
+    assert "until a worker serves it" in (await asyncio.to_thread(awa, "status")).out

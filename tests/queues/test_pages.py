@@ -7,6 +7,7 @@ from uuid import uuid4
 import pytest
 
 from awa.core.engine.working import runtimes
+from awa.core.units.formatting import ZERO, Count
 from awa.queues import api as queues_api
 from awa.queues import service as queues
 from awa.toolkit.console.render import environment
@@ -31,19 +32,19 @@ async def test_list_shows_waiting_jobs_and_missing_workers(console: Visitor, wor
 @pytest.mark.parametrize(
     ("row", "shown"),
     [
-        (
-            {"paused": False, "empty_in_s": 240.0, "trend": "shrinking"},
-            "empty in about 4\N{NBSP}min",
-        ),
-        ({"paused": False, "empty_in_s": None, "trend": "growing"}, "growing"),
-        ({"paused": False, "empty_in_s": 0.0, "trend": "empty"}, "empty"),
-        ({"paused": True, "empty_in_s": 240.0, "trend": "shrinking"}, "paused"),
-        ({"paused": True, "empty_in_s": 0.0, "trend": "empty"}, "empty"),
+        ({"empty_in_s": 240.0, "trend": "shrinking"}, "empty in about 4 min"),
+        ({"empty_in_s": 0.3, "trend": "shrinking"}, "empty in under 1 s"),
+        ({"trend": "growing"}, "growing"),
+        ({"trend": "empty", "runnable": ZERO}, "empty"),
+        ({"obstacle": "paused", "trend": "shrinking"}, "paused"),
+        ({"obstacle": "paused", "trend": "empty", "runnable": ZERO}, "empty"),
     ],
 )
 def test_backlog_shows_when_the_queue_will_be_empty(row: dict[str, Any], shown: str) -> None:
     figures: Any = environment().get_template("macros/figures.html").module
-    assert re.sub(r"<[^>]*>", "", figures.backlog(row)) == shown
+    unknown = dict.fromkeys(("empty_in_s", "worked_off_in_s", "obstacle"))
+    outlook = unknown | {"runnable": Count(5), "not_runnable": ZERO} | row
+    assert re.sub(r"<[^>]*>", "", figures.backlog(outlook)) == shown
 
 
 async def test_queue_links_work_with_any_name(console: Visitor, world: World) -> None:

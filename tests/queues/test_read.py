@@ -12,6 +12,7 @@ from awa.core.engine.working import runtimes
 from awa.core.errors import NotFound, ValidationError
 from awa.core.units.formatting import STATES, Count
 from awa.monitoring.figures import kinds
+from awa.queues import rates
 from awa.queues import read as queues
 from awa.queues import service as queues_service
 from tests.fixtures.engine import World
@@ -126,7 +127,7 @@ FRESH = statistics.Freshness(1.0, 60.0)
 def test_time_until_a_queue_is_empty_is_known_only_if_its_backlog_shrinks(
     waiting: int, noted: dict[str, Any], fresh: statistics.Freshness, empty_in_s: float, trend: str
 ) -> None:
-    shown = queues.flow(waiting, noted, fresh)
+    shown = rates.flow(waiting, noted, fresh)
     assert (shown["empty_in_s"], shown["trend"]) == (empty_in_s, trend)
     assert (shown["rate_in_per_s"] is None) == (trend == "unknown")
 

@@ -154,36 +154,6 @@ SELECT awa.released_by(f.concurrency_key, ARRAY[f.job_id])
   FROM awa.finished_jobs f WHERE f.job_id = %(id)s
 
 
--- name: ahead
--- Returns the number of jobs that workers claim before one in a lane, and of those with its
--- priority. `aged` is true if ageing has raised its lane, and `aged_behind` counts the jobs behind
--- it in such lanes. No row if it doesn't wait in a lane.
--- index: the indexes of awa.lane_waiting_by_id and awa.job_sample
--- bound: `sample` rows
--- params: id, queue, sample
-WITH job AS MATERIALIZED (
-    SELECT l.effective_priority, l.priority, w.lane_seq, l.copy = awa.resume_copy() AS resumes
-      FROM awa.lane_waiting_by_id w JOIN awa.lanes l ON l.lane_id = w.lane_id WHERE w.id = %(id)s
-), resume_lanes AS MATERIALIZED (
-    SELECT l.lane_id FROM awa.lanes l WHERE l.queue = %(queue)s AND l.copy = awa.resume_copy()
-), lanes AS MATERIALIZED (
-    SELECT j.lane_id, sum(j.weight) AS jobs, bool_and(j.exact) AS exact
-      FROM awa.job_sample('{available}', ARRAY[%(queue)s::text], NULL, %(sample)s::int) j
-     WHERE j.priority <> (SELECT priority FROM job)
-        OR (j.lane_id NOT IN (SELECT lane_id FROM resume_lanes), j.lane_seq)
-           < (SELECT NOT resumes, lane_seq FROM job)
-     GROUP BY j.lane_id
-)
-SELECT o.effective_priority < o.priority AS aged, k.*,
-       (SELECT coalesce(sum(b.jobs), 0) FROM lanes b JOIN awa.lanes l ON l.lane_id = b.lane_id
-         WHERE l.effective_priority < l.priority AND l.priority > o.priority) AS aged_behind
-  FROM job o CROSS JOIN LATERAL (
-       SELECT coalesce(sum(k.jobs), 0)::bigint AS jobs, coalesce(bool_and(k.exact), true) AS exact,
-              coalesce(sum(k.jobs) FILTER (WHERE l.priority = o.priority), 0) AS peers
-         FROM lanes k JOIN awa.lanes l ON l.lane_id = k.lane_id
-        WHERE l.priority <= o.priority) k
-
-
 -- name: request_stack
 -- Asks a worker for the stack of a handler, and deletes old stacks.
 -- bound: the requests of the last hour

@@ -42,7 +42,7 @@ CAUGHT_UP_S: Final = 10
 OPERATIONS_MAX_ROWS: Final = 20
 
 
-class QueueBacklog(queues.Flow):
+class QueueBacklog(queues.Outlook):
     """A queue with waiting jobs."""
 
     queue: str
@@ -173,6 +173,7 @@ def _throughput(sums: Mapping[str, int], fresh: statistics.Freshness) -> dict[st
 def _backlog(
     waiting: Mapping[str, queues.Backlog], results: Mapping[str, Any]
 ) -> list[QueueBacklog]:
+    outlooks: Mapping[str, queues.Outlook] = results["outlooks"]
     fullest = sorted(waiting.items(), key=lambda item: (-item[1].total.jobs, item[0]))
     return [
         {
@@ -181,12 +182,7 @@ def _backlog(
             "blocked": backlog.blocked,
             "oldest_age_s": backlog.age_s(results["now"]),
             "paused": name in results["paused"],
-            **queues.flow(
-                backlog.moving,
-                results["rates"].get(name),
-                results["statistics"],
-                results["limits"].get(name),
-            ),
+            **outlooks[name],
         }
         for name, backlog in fullest
         if backlog.total.jobs
@@ -198,7 +194,7 @@ def _outlook(backlog: Sequence[QueueBacklog]) -> Outlook:
     growing = []
     for row in backlog:
         worked_off_in_s = row["worked_off_in_s"]
-        if row["paused"] or not worked_off_in_s:
+        if not worked_off_in_s:
             continue
         times_to_empty_s.append(row["empty_in_s"] or worked_off_in_s)
         # A queue that keeps up with its new jobs is never quite empty, but it has no backlog.
@@ -207,9 +203,14 @@ def _outlook(backlog: Sequence[QueueBacklog]) -> Outlook:
     return {
         "empty_in_s": max(times_to_empty_s, default=None),
         "growing": growing,
-        "stalled": [row["queue"] for row in backlog if row["paused"] or row["started_per_s"] == 0],
+        "stalled": [row["queue"] for row in backlog if _is_stalled(row)],
         "failing": [row["queue"] for row in backlog if row["trend"] == "failing"],
     }
+
+
+def _is_stalled(row: QueueBacklog) -> bool:
+    is_measured = row["started_per_s"] is not None
+    return row["paused"] or (is_measured and not row["expected_per_s"])
 
 
 def _oldest(waiting: Mapping[str, queues.Backlog], now: datetime) -> OldestWaiting | None:

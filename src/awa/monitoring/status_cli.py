@@ -5,10 +5,11 @@ from typing import Any, Final
 
 import typer
 
+from awa import queues
 from awa.core.db.run import Row
 from awa.core.errors import AwaError
 from awa.core.settings import Settings
-from awa.core.units.formatting import format_span, outlook_words
+from awa.core.units.formatting import format_span
 from awa.monitoring import fleet
 from awa.monitoring.findings import Severity
 from awa.toolkit.cli.fleet import DATABASE_COLUMN, check_all_done
@@ -66,8 +67,10 @@ def _show(out: Output, overview: Row, rows: list[Row], *first: Column) -> None:
         out.json(overview)
         return
     out.listing(rows, (*first, *_COLUMNS), empty="")
-    for queue in overview.get("backlog", ()):
-        out.say(f"{queue['queue']} ({queue['available'].words()} waiting) {outlook_words(queue)}.")
+    for database, part in overview.get("databases", {None: overview}).items():
+        for queue in part["backlog"]:
+            name = queue["queue"] + (f" in {database}" if database else "")
+            out.literally(f"{name} ({queue['available'].words()} waiting) {queues.summary(queue)}.")
     findings = overview["diagnosis"]["findings"]
     titles = (f"{finding.title}." for finding in findings if finding.code in _RULE_FINDING_CODES)
     out.warn(dict.fromkeys(titles))  # each title once, in order

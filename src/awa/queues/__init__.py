@@ -6,40 +6,35 @@ from awa.core import lazy
 
 __all__ = [
     "FLOOD_MIN_JOBS",
+    "STOPPING",
     "Backlog",
-    "Flow",
+    "Outlook",
+    "Place",
     "QueueStatus",
+    "about_obstacle",
     "backlog_query",
     "floods",
-    "flow",
+    "needs_slots",
+    "outlooks",
     "status",
+    "summary",
     "whole_backlog",
 ]
 
 if TYPE_CHECKING:
+    from awa.queues.backlog import Backlog, backlog_query, whole_backlog
     from awa.queues.composition import FLOOD_MIN_JOBS, floods
-    from awa.queues.read import (
-        Backlog,
-        Flow,
-        QueueStatus,
-        backlog_query,
-        flow,
-        status,
-        whole_backlog,
-    )
+    from awa.queues.outlook import STOPPING, Outlook, Place, needs_slots, outlooks
+    from awa.queues.outlook_words import about_obstacle, summary
+    from awa.queues.read import QueueStatus, status
 else:
     __getattr__, __dir__ = lazy.exports(
         globals(),
         {
+            "awa.queues.backlog": ["Backlog", "backlog_query", "whole_backlog"],
             "awa.queues.composition": ["FLOOD_MIN_JOBS", "floods"],
-            "awa.queues.read": [
-                "Backlog",
-                "Flow",
-                "QueueStatus",
-                "backlog_query",
-                "flow",
-                "status",
-                "whole_backlog",
-            ],
+            "awa.queues.outlook": ["STOPPING", "Outlook", "Place", "needs_slots", "outlooks"],
+            "awa.queues.outlook_words": ["about_obstacle", "summary"],
+            "awa.queues.read": ["QueueStatus", "status"],
         },
     )

@@ -114,10 +114,22 @@ _QUEUE: dict[str, Any] = {
     "trend": "shrinking",
     "workers": 3,
     "slots": 150,
+    "free_slots": 0,
+    "shared_slots": 10,
+    "shared_with": {"exports": 4},
+    "obstacle": "rate",
+    "held_by": "rate",
+    "runnable": COUNT,
+    "runnable_age_s": 12.5,
+    "not_runnable": COUNT,
+    "passed": {"held": COUNT},
+    "passed_kinds": [],
+    "ahead": COUNT,
+    "starts_in_s": 470.0,
+    "expected_per_s": 100.0,
 }
 
 _DETAILS: dict[str, Any] = {
-    "held_by": "rate",
     "runtimes": [],
     "operations": [],
     "unknown_kinds": [

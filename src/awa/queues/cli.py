@@ -10,10 +10,11 @@ from awa import batch, rules
 from awa.core.checks import check_queue
 from awa.core.db import run as statements
 from awa.core.query.advising import remarks
-from awa.core.units.formatting import format_span, limit_words, outlook_words, quantity, rate_words
+from awa.core.units.formatting import format_span, limit_words, quantity, rate_words
 from awa.core.units.formatting import rate as jobs_per_s
 from awa.core.units.rates import read_rate
-from awa.queues import fleet, service
+from awa.queues import fleet, outlook_words, service
+from awa.queues.outlook import Outlook
 from awa.queues.unused import unused_queues
 from awa.toolkit.cli.flags import Yes
 from awa.toolkit.cli.output import Column, Output, confirm, short_time
@@ -53,7 +54,6 @@ _COLUMNS: Final = (
     Column("limits", "LIMITS", elastic=True, wrap=True),
     Column("paused", "", elastic=True, wrap=True),
 )
-_OUTLOOK: Final = ("trend", "empty_in_s", "worked_off_in_s", "rate_in_per_s", "started_per_s")
 _LIMITS: Final = ("max_running", "rate_limit", "rate_period_s")
 _GROUPS: Final = {
     "Waiting": {"available": "available", "scheduled": "scheduled", "retryable": "retryable"},
@@ -89,16 +89,16 @@ def stats(
     async def work(session: Session) -> None:
         for out, (row, now) in await session.parts(fleet.outlook, queue):
             if out.as_json:
-                out.json({**row, **{name: dict(now)[name] for name in _OUTLOOK}})
+                out.json({**row, **{name: dict(now)[name] for name in Outlook.__annotations__}})
             for sentence in _sentences(row, now):
-                out.say(sentence)
+                out.literally(sentence)
 
     run(context, work)
 
 
-def _sentences(row: Mapping[str, Any], now: Mapping[str, Any]) -> Iterator[str]:
-    """Describe a queue. `row` has its exact counts, and `now` its workers and rates."""
-    yield f"The queue {row['queue']} {outlook_words(now)}."
+def _sentences(row: Mapping[str, Any], now: Outlook) -> Iterator[str]:
+    """Describe a queue. `row` has its exact counts, and `now` its outlook."""
+    yield f"The queue {row['queue']} {outlook_words.summary(now)}."
     if row["paused"]:
         by = f" by {row['paused_by']}" if row["paused_by"] else ""
         reason = f": “{row['paused_reason']}”" if row["paused_reason"] else ""
@@ -109,10 +109,7 @@ def _sentences(row: Mapping[str, Any], now: Mapping[str, Any]) -> Iterator[str]:
         yield f"{title}: {quantity(jobs)} ({', '.join(parts)})." if jobs else f"{title}: none."
     if (age_s := row["oldest_available_age_s"]) is not None:
         yield f"The oldest available job has waited {format_span(age_s)}."
-    if now["workers"]:
-        yield f"It has {quantity(now['slots'], 'slot')} on {quantity(now['workers'], 'worker')}."
-    else:
-        yield "No worker serves it."
+    yield from outlook_words.details(now)
     if now["rate_in_per_s"] is not None and now["started_per_s"] is not None:
         arrive = jobs_per_s(now["rate_in_per_s"])
         start = jobs_per_s(now["started_per_s"])

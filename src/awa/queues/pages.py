@@ -118,10 +118,6 @@ async def queue_page(request: Request, name: str) -> Response:
         breaker_fits = await rules.breaker_fits(conn, name)
         taken_jobs = await service.taken_jobs(conn, queue)
     history = await history_card(request, timeline.marks, queue=name)
-    due = queue["depth"]["available"]
-    # A new job passes those that wait for their concurrency key, and those that rules hold.
-    ahead = Count(due.jobs - queue["held"].jobs - queue["waiting_for_key"].jobs, due.bound)
-    due = Count(due.jobs - queue["held"].jobs - queue["blocked"].jobs, due.bound)
     return render(
         request,
         "queues/queue.html",
@@ -129,8 +125,6 @@ async def queue_page(request: Request, name: str) -> Response:
         breaker_fits=breaker_fits,
         taken_jobs=taken_jobs,
         composition=shares,
-        ahead=ahead,
-        new_job_waits_s=(queue["worked_off_in_s"] or 0) * ahead.jobs / max(due.jobs, 1),
         queue=queue,
         depth=queue["depth"],
         waiting=_waiting(queue),

@@ -1,21 +1,22 @@
 -- name: queue_backlog
--- Returns the number of available jobs in each non-empty lane, and the time of the oldest.
+-- Returns the number of available jobs by lane and kind, and the time of the oldest.
 -- index: the indexes of awa.lane_backlog_of; deferred_jobs (queue, job_id) of parked jobs
 -- bound: looked_max rows in lanes, and as many parked ones
 -- params: queues (null: all), looked_max
 -- Parked jobs have a row without a lane for each queue and priority, and those that rules hold
 -- another one without a time. If `looked` reaches the limit, some lanes are missing.
 SELECT k.lane_id, coalesce(k.queue, l.queue) AS queue, coalesce(k.priority, l.priority) AS priority,
-       k.jobs, k.oldest, true AS exact,
+       k.kind, k.jobs, k.oldest, true AS exact,
        sum(k.jobs) OVER ()::bigint AS looked
-  FROM (SELECT j.lane_id, NULL AS queue, NULL::smallint AS priority, count(*) AS jobs,
+  FROM (SELECT j.lane_id, NULL AS queue, NULL::smallint AS priority, j.kind, count(*) AS jobs,
                min(j.ready_at) AS oldest
-          FROM (SELECT b.lane_id, awa.due_since(b.created_at, b.run_at, b.ready_at) AS ready_at
+          FROM (SELECT b.lane_id, b.kind,
+                       awa.due_since(b.created_at, b.run_at, b.ready_at) AS ready_at
                   FROM awa.lane_backlog_of(%(queues)b::text[], NULL) b
                  LIMIT %(looked_max)s) j
-         GROUP BY j.lane_id
+         GROUP BY j.lane_id, j.kind
         UNION ALL
-        SELECT NULL, j.queue, j.priority, count(*), min(j.ready_at)
+        SELECT NULL, j.queue, j.priority, NULL, count(*), min(j.ready_at)
           FROM (SELECT p.queue, p.priority, CASE WHEN p.held_by IS NULL
                        THEN awa.due_since(p.created_at, p.run_at, p.deferred_at) END
                   FROM awa.deferred_jobs p
@@ -127,26 +128,6 @@ SELECT o.id, o.op_kind, o.filter, o.spec, o.state, o.submitted_by, o.submitted_a
  LIMIT %(max_rows)s
 
 
--- name: servers
--- Returns the number of workers and slots of the given queues, and of all that a worker names.
--- bound: the live runtimes, times their queues; the bound of awa.all_queues_workers
--- params: queues
-WITH unnamed AS MATERIALIZED (SELECT * FROM awa.all_queues_workers(%(queues)s::text[]))
-SELECT s.queue, count(*) AS workers, coalesce(sum(s.slots), 0)::bigint AS slots
-  FROM awa.runtimes t
- CROSS JOIN LATERAL (
-       SELECT e.key AS queue, CASE WHEN jsonb_typeof(e.value) = 'number'
-              THEN (e.value #>> '{}')::numeric END AS slots
-         FROM jsonb_each(t.queues) e
-       UNION ALL
-       SELECT u.queue, t.all_queues_slots FROM unnamed u WHERE u.runtime_id = t.id) s
- WHERE t.state = 'alive' AND 'worker' = ANY (t.roles)
-   -- Without a leader, nobody declares a silent worker dead.
-   AND (t.heartbeat_at > now() - interval '1 minute'
-        OR EXISTS (SELECT FROM awa.leases l WHERE l.expires_at > now()))
- GROUP BY s.queue
-
-
 -- name: pause_queue
 -- Pauses a queue. Pausing it again keeps the first actor and reason.
 -- params: queue, paused_by, reason
@@ -169,22 +150,6 @@ RETURNING queue, paused, paused_by, paused_at, enqueue_shards, description, max_
 SELECT EXISTS (SELECT FROM awa.queue_meta WHERE queue = %(queue)s)
     OR EXISTS (SELECT FROM awa.lanes WHERE queue = %(queue)s)
     OR EXISTS (SELECT FROM awa.deferred_jobs WHERE queue = %(queue)s) AS found
-
-
--- name: queue_room
--- Returns how much of a queue's limits is used: running jobs, and jobs started within the period.
--- index: the indexes of awa.count_running and awa.started_since
--- bound: running jobs, claims since each runtime's open_since, and a binary search in each lane
--- params: queue
-SELECT CASE WHEN m.max_running IS NOT NULL THEN awa.count_running(l.lanes) END AS running,
-       CASE WHEN m.rate_limit IS NOT NULL THEN
-           (awa.started_since(l.lanes,
-                              clock_timestamp() - make_interval(secs => m.rate_period_s))).jobs END
-                                  AS started
-  FROM awa.queue_meta m
- CROSS JOIN LATERAL (SELECT array_agg(k.lane_id) AS lanes FROM awa.lanes k
-                      WHERE k.queue = m.queue) l
- WHERE m.queue = %(queue)s
 
 
 -- name: queue_stats

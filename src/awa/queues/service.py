@@ -206,19 +206,6 @@ def _settings(row: Row) -> QueueSettings:
     return cast("QueueSettings", row)
 
 
-async def held_by(conn: Connection, queue: QueueState) -> str | None:
-    """Return the limit that is reached: max_running, rate or None."""
-    if queue["max_running"] is None and queue["rate_limit"] is None:
-        return None
-    room = await run.row(conn, "queues/queue_room", {"queue": queue["queue"]})
-    assert room is not None
-    if queue["max_running"] is not None and room["running"] >= queue["max_running"]:
-        return "max_running"
-    if queue["rate_limit"] is not None and room["started"] >= queue["rate_limit"]:
-        return "rate"
-    return None
-
-
 async def require(conn: Connection, queue: str, *, hint: str | None = LIST_HINT) -> None:
     """Raise NotFound unless the queue has settings or ever had jobs."""
     exists = await run.value(conn, "queues/queue_exists", {"queue": check_queue(queue)})

@@ -92,6 +92,7 @@ def test_status_shows_totals_and_the_health_of_each_database(bare: Awa, two: Two
     two.enqueue("us", 2)
     for option, jobs in [("--database=all", 4), ("--database=us", 3)]:
         assert bare("--json", "status", option).document["totals"]["available"]["jobs"] == jobs
+    assert "old in us (1 waiting) won't get shorter" in bare("status").out
     assert bare("status", "--database-url", two.urls["eu"]).code == 0
     with two.down("eu"):
         seen = bare("status")

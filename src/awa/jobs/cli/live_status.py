@@ -1,17 +1,20 @@
 """For `awa job show`: when a waiting job will start, and where a running one is."""
 
 import asyncio
+from collections.abc import Iterator
 from time import monotonic
 from typing import Final, NotRequired, TypedDict, cast
 from uuid import UUID
 
+from awa import queues
 from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine import change as engine
 from awa.core.options import SEQUENTIAL_KEY
 from awa.core.settings import Settings
-from awa.core.units.formatting import counted, format_span, plural
+from awa.core.units.estimates import roughly
+from awa.core.units.formatting import counted, plural
 from awa.jobs import live_status, origin
 from awa.toolkit.cli.output import Output
 
@@ -78,7 +81,7 @@ def show(out: Output, job_id: int, state: str, situation: JobSituation) -> None:
     if obstacle := about_line(job_id, situation):
         out.literally(obstacle)
     elif wait:
-        out.say(_wait(wait))
+        out.literally(" ".join(_about_wait(wait)))
     if stack is None:
         if state == "running":
             out.say(f"To see its current line: awa job show {job_id} --stack", style="dim")
@@ -120,16 +123,21 @@ def about_line(job_id: int, situation: JobSituation) -> str | None:
     return None
 
 
-def _wait(wait: live_status.Wait) -> str:
+def _about_wait(wait: live_status.Wait) -> Iterator[str]:
     queue = wait["queue"]
-    if queue["paused"]:
-        return f"The queue {queue['queue']} is paused."
-    if not queue["workers"]:
-        return f"No worker serves the queue {queue['queue']}."
+    is_stopped = queue["obstacle"] in queues.STOPPING
+    if (is_stopped or wait["ahead"]) and (words := queues.about_obstacle(queue["queue"], queue)):
+        yield words
+    if is_stopped:
+        return
     if holders := wait["holders"]:
         noun = plural("job", len(holders))
-        return f"Its concurrency key is held by the {noun} {', '.join(map(str, holders))}."
-    ahead = f"Jobs ahead of it: {counted(wait['ahead'])}." if wait["ahead"] else "It is waiting."
-    if wait["starts_in_s"] is None:
-        return ahead
-    return f"{ahead} At the current rate, it starts in about {format_span(wait['starts_in_s'])}."
+        yield f"Its concurrency key is held by the {noun} {', '.join(map(str, holders))}."
+    elif wait["reason"] == "unknown_kind":
+        yield f"None of the workers of the queue {queue['queue']} knows its kind."
+    elif wait["ahead"] is None:
+        yield "It is waiting."
+    else:
+        yield f"Jobs ahead of it: {counted(wait['ahead'])}."
+    if wait["starts_in_s"]:
+        yield f"At the current rate, it starts in {roughly(wait['starts_in_s'])}."

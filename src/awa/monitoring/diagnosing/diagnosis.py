@@ -24,6 +24,7 @@ from awa.monitoring.diagnosing import (
     queue_findings,
     retry_findings,
     schedule_findings,
+    served_twice_findings,
     space_findings,
     stall_findings,
 )
@@ -128,6 +129,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
         "workflows": workflows.health_query(),
         "schedules": schedule_findings.query(),
         "unserved_schedules": schedule_findings.unserved_query(),
+        "served_twice": served_twice_findings.query(),
         "celery": Query("celery/notes", {}, list),
         "chords": Query("celery/blocked_chords", {}, list),
         "stranded": stranded.jobs_query(search=False),
@@ -148,40 +150,39 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
     """Return the findings for these facts and per-queue backlogs, the most severe first."""
     backlogs = {name: backlog for name, backlog in waiting.items() if backlog.total.jobs}
     responding = [row for row in facts["trouble"] if not row["stale"]]
-    returned = [*facts["unknown_kinds"], *facts["returned"]]
-    return by_severity(
-        [
-            *map(_foreign_lock, facts["locks"]),
-            *_maintenance(facts),
-            *_runtimes(facts, backlogs),
-            *halt_findings.about_halts(facts["halts"]),
-            *failure_findings.about_failures(facts),
-            *retry_findings.about_retries(facts["retries"], facts["now"]),
-            *interruption_findings.about_interruptions(facts["interrupted"]),
-            *crash_findings.about_crashes(facts),
-            *about_releases(facts["releases"]),
-            *about_values(facts["rule_values"]),
-            *_stranded(facts["stranded"]),
-            *about_processes(responding),
-            *_blocked([row for row in responding if row["blocked_s"]]),
-            *queue_findings.about_queues(facts, backlogs),
-            *queue_findings.about_unknown_kinds(returned, facts["now"]),
-            *flood_findings.about_tags(facts["tags"], facts["rules"]),
-            *about_operations(facts),
-            *about_rules(facts["troubled_rules"]),
-            *about_workflows(facts["workflows"], facts["leader"], facts["rules"]),
-            *_follow_ups(facts["follow_ups"]),
-            *schedule_findings.about_schedules(facts["schedules"]),
-            *schedule_findings.about_unserved(facts["unserved_schedules"]),
-            *about_celery(facts["celery"]),
-            *about_chords(facts["chords"]),
-            *_receivers(facts["receivers"]),
-            *_transaction(facts["transaction"]),
-            *_standby(facts["standby"]),
-            *_ring(facts["ring"], is_late=facts["is_ring_late"]),
-            *space_findings.about_overdue(facts),
-        ]
-    )
+    found = [
+        *map(_foreign_lock, facts["locks"]),
+        *_maintenance(facts),
+        *_runtimes(facts, backlogs),
+        *halt_findings.about_halts(facts["halts"]),
+        *failure_findings.about_failures(facts),
+        *retry_findings.about_retries(facts["retries"], facts["now"]),
+        *interruption_findings.about_interruptions(facts["interrupted"]),
+        *crash_findings.about_crashes(facts),
+        *about_releases(facts["releases"]),
+        *about_values(facts["rule_values"]),
+        *_stranded(facts["stranded"]),
+        *about_processes(responding),
+        *_blocked([row for row in responding if row["blocked_s"]]),
+        *queue_findings.about_queues(facts, backlogs),
+        *queue_findings.about_unknown_kinds(facts),
+        *served_twice_findings.about_served_twice(facts["served_twice"]),
+        *flood_findings.about_tags(facts["tags"], facts["rules"]),
+        *about_operations(facts),
+        *about_rules(facts["troubled_rules"]),
+        *about_workflows(facts["workflows"], facts["leader"], facts["rules"]),
+        *_follow_ups(facts["follow_ups"]),
+        *schedule_findings.about_schedules(facts["schedules"]),
+        *schedule_findings.about_unserved(facts["unserved_schedules"]),
+        *about_celery(facts["celery"]),
+        *about_chords(facts["chords"]),
+        *_receivers(facts["receivers"]),
+        *_transaction(facts["transaction"]),
+        *_standby(facts["standby"]),
+        *_ring(facts["ring"], is_late=facts["is_ring_late"]),
+        *space_findings.about_overdue(facts),
+    ]
+    return by_severity([*found, *queue_findings.all_clear(facts, found)])
 
 
 def _foreign_lock(holder: Row) -> Finding:
@@ -371,9 +372,11 @@ def _transaction(oldest: Row | None) -> Iterator[Finding]:
     age_s = (oldest and oldest["age_s"]) or 0.0
     if oldest is None or age_s <= OLD_TRANSACTION_S:
         title = "No transaction has been open for long"
+        detail = ""
         if oldest and oldest["hidden"]:
-            title = "Other roles have open transactions; grant pg_read_all_stats to check their age"
-        yield Finding("transactions", Severity.OK, title)
+            title = "No visible transaction has been open for long"
+            detail = "To check those of other roles too, grant pg_read_all_stats."
+        yield Finding("transactions", Severity.OK, title, detail)
         return
     session = ", ".join(filter(None, (oldest["application"], oldest["state"])))
     yield Finding(

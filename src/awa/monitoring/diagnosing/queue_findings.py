@@ -19,6 +19,7 @@ from awa.toolkit.hints import RUN_WORKER
 
 # Workers often need some minutes for a burst of jobs.
 LONG_WAIT_S: Final = 10 * 60
+KEEPING_UP_S: Final = 60
 # A job of an unknown kind becomes due from time to time, and then waits for a slot like any other.
 # So a backlog that is this old is searched for such jobs.
 RETURNED_WAIT_S: Final = 2
@@ -32,14 +33,37 @@ def about_queues(facts: Mapping[str, Any], backlogs: Backlogs) -> Iterator[Findi
     """Report each queue whose jobs are delayed, and why. Large backlogs come first."""
     stalls = {stall.subject: stall for stall in stall_findings.about_stalls(facts, backlogs)}
     names = sorted(backlogs, key=lambda name: (-backlogs[name].total.jobs, name))
-    delays = [stalls.get(name) or _delay(name, backlogs[name], facts) for name in names]
+    delays = (stalls.get(name) or _delay(name, backlogs[name], facts) for name in names)
     yield from filter(None, delays)
-    if not any(delays) and (facts["runtimes"]["workers"] or not backlogs):
-        yield Finding("queues", Severity.OK, _trends(facts, backlogs))
+
+
+def all_clear(facts: Mapping[str, Any], found: list[Finding]) -> Iterator[Finding]:
+    """Say that the queues are fine, unless one of the other findings is about a queue."""
+    urgent = [finding for finding in found if finding.severity not in (Severity.OK, Severity.NOTE)]
+    outlooks: list[queues.Outlook] = list(facts["outlooks"].values())
+    if any(finding.queues for finding in urgent) or any(
+        outlook["obstacle"] in queues.STOPPING or outlook["runnable_age_s"] > LONG_WAIT_S
+        for outlook in outlooks
+    ):
+        return
+    if all(map(_keeps_up, outlooks)) and not any(f.severity is Severity.PROBLEM for f in urgent):
+        yield Finding("queues", Severity.OK, "All queues are keeping up")
+    else:
+        title = f"No job has waited for a free slot for more than {format_span(LONG_WAIT_S)}"
+        yield Finding("queues", Severity.OK, title)
+
+
+def _keeps_up(queue: queues.Outlook) -> bool:
+    """Return whether all available jobs of a queue start soon after they arrive."""
+    if queue["not_runnable"].jobs or "fair" in queue["passed"] or queue["trend"] == "growing":
+        return False
+    left_s = queue["worked_off_in_s"]
+    return left_s is not None and queue["runnable_age_s"] + left_s <= KEEPING_UP_S
 
 
 def _delay(name: str, backlog: queues.Backlog, facts: Mapping[str, Any]) -> Finding | None:
     now = facts["now"]
+    outlook: queues.Outlook = facts["outlooks"][name]
     oldest = format_span(backlog.age_s(now))
     waiting = f"Waiting jobs: {backlog.total.words()} in {name} (oldest {oldest})."
     finding = partial(Finding, page="queues", queues=(name,), subject=name)
@@ -52,7 +76,9 @@ def _delay(name: str, backlog: queues.Backlog, facts: Mapping[str, Any]) -> Find
             "Resume processing, or move the jobs to another queue.",
             str(Command.of("queue", "resume").plus_name(name)),
         )
-    if name not in facts["runtimes"]["served"]:
+    if outlook["obstacle"] == "no_worker":
+        if kinds := [row["kind"] for row in outlook["passed_kinds"]]:
+            waiting += f" The workers that serve all queues don't know its kinds: {some(kinds)}."
         unserved = finding(
             "unserved_queue",
             _after_a_deploy(backlog.age_s(now)),
@@ -62,9 +88,11 @@ def _delay(name: str, backlog: queues.Backlog, facts: Mapping[str, Any]) -> Find
             str(RUN_WORKER.plus_option("--queue", name)),
         )
         return unserved if facts["runtimes"]["workers"] else None
-    if backlog.age_s(now) <= LONG_WAIT_S:
+    if outlook["runnable_age_s"] <= LONG_WAIT_S:
         return None
-    if slow := _slowest(name, backlog, facts):
+    if obstacle := queues.about_obstacle(name, outlook):
+        waiting += f" {obstacle}"
+    if slow := _slowest(name, outlook, facts):
         otherwise = "use a higher concurrency limit" if slow["holds_key"] else "add workers"
         return finding(
             "slow_jobs",
@@ -85,7 +113,7 @@ def _delay(name: str, backlog: queues.Backlog, facts: Mapping[str, Any]) -> Find
     )
 
 
-def _slowest(name: str, backlog: queues.Backlog, facts: Mapping[str, Any]) -> Row | None:
+def _slowest(name: str, outlook: queues.Outlook, facts: Mapping[str, Any]) -> Row | None:
     """Return the long-running jobs that most likely hold up a queue."""
     slow = [
         group
@@ -93,7 +121,7 @@ def _slowest(name: str, backlog: queues.Backlog, facts: Mapping[str, Any]) -> Ro
         if group["queue"] == name
         and (facts["now"] - group["first_at"]).total_seconds() > LONG_WAIT_S
         # If all jobs wait for their concurrency keys, only the holder of one can be the cause.
-        and (group["holds_key"] or backlog.in_lanes)
+        and (group["holds_key"] or queues.needs_slots(outlook))
     ]
     return min(slow, key=lambda group: (not group["holds_key"], group["first_at"]), default=None)
 
@@ -105,7 +133,9 @@ def _after_a_deploy(waited_s: float) -> Severity:
 
 async def sample_backlogs(conn: Connection, facts: Mapping[str, Any], backlogs: Backlogs) -> Row:
     """Return the facts that require reading the jobs of delayed queues and of rules."""
+    waiting = {name: backlog for name, backlog in backlogs.items() if backlog.total.jobs}
     return {
+        "outlooks": await queues.outlooks(conn, waiting),
         "rule_values": await described_states(conn, facts["rule_values"]),
         "tags": await flood_findings.dominating_tags(conn, facts, backlogs),
         "returned": await _returned_in_backlogs(conn, facts["now"], backlogs),
@@ -119,31 +149,23 @@ async def _returned_in_backlogs(conn: Connection, now: datetime, backlogs: Backl
     return await run.rows(conn, "monitoring/returned_in_backlogs", params) if delayed else []
 
 
-def _trends(facts: Mapping[str, Any], backlogs: Backlogs) -> str:
-    """Describe queues whose jobs haven't waited for long yet."""
-    by_trend: dict[str, list[str]] = defaultdict(list)
-    for name, backlog in sorted(backlogs.items(), key=lambda item: -item[1].total.jobs):
-        waiting = backlog.moving
-        rates = facts["rates"].get(name)
-        flow = queues.flow(waiting, rates, facts["statistics"], facts["limits"].get(name))
-        is_stalled = flow["trend"] == "steady" and not flow["started_per_s"]
-        by_trend["unknown" if is_stalled else flow["trend"]].append(name)
-    if growing := by_trend["growing"]:
-        return f"More jobs arrive than start in {some(growing)}"
-    if by_trend["unknown"] or by_trend["failing"]:
-        return f"No job has waited for more than {format_span(LONG_WAIT_S)}"
-    if any(backlog.blocked.jobs for backlog in backlogs.values()):
-        return "Apart from keys that wait for a failed job, all queues are keeping up"
-    return "All queues are keeping up"
-
-
 def _pause(row: Row) -> str:
     by = f" by {row['paused_by']}" if row["paused_by"] else ""
     return f"Queue {row['queue']} was paused{by}: “{row['paused_reason']}”."
 
 
-def about_unknown_kinds(returned: list[Row], now: datetime) -> Iterator[Finding]:
-    """Report each kind whose jobs workers returned because they don't know it."""
+def about_unknown_kinds(facts: Mapping[str, Any]) -> Iterator[Finding]:
+    """Report each kind whose jobs workers return or pass because they don't know it."""
+    now = facts["now"]
+    in_backlogs = {(row["queue"], row["kind"]) for row in facts["returned"]}
+    passed = [
+        row
+        | {"queue": name, "workers": outlook["workers"], "knowing": 0, "since": row["since"] or now}
+        for name, outlook in facts["outlooks"].items()
+        for row in outlook["passed_kinds"]
+        if outlook["workers"] and (name, row["kind"]) not in in_backlogs
+    ]
+    returned = [*facts["unknown_kinds"], *facts["returned"], *passed]
     for kind in sorted({row["kind"] for row in returned}):
         rows = [row for row in returned if row["kind"] == kind]
         if waiting := [row for row in rows if row.get("argument")]:
@@ -207,10 +229,10 @@ def _returned(returned: list[Row], now: datetime) -> str:
     by_queue: dict[str, list[Row]] = defaultdict(list)
     for row in returned:
         by_queue[row["queue"]].append(row)
-    return some(
-        [
-            f"{sum(row['jobs'] for row in rows):,} of kind {rows[0]['kind']} in {queue} (for "
-            f"{format_span((now - min(row['since'] for row in rows)).total_seconds())})"
-            for queue, rows in by_queue.items()
-        ]
-    )
+    parts = []
+    for queue, rows in by_queue.items():
+        place = f"of kind {rows[0]['kind']} in {queue}"
+        age = format_span((now - min(row["since"] for row in rows)).total_seconds())
+        jobs = sum(row["jobs"] for row in rows)
+        parts.append(f"{jobs:,} {place} (for {age})" if jobs else f"some {place}")
+    return some(parts)

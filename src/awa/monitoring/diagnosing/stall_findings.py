@@ -5,7 +5,7 @@ See docs/internals/monitoring.md#alarms.
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, Final
 
 from awa import queues, rules
@@ -44,13 +44,13 @@ def about_stalls(
     """Report each queue that workers should be working on, and that gives no sign of life."""
     if not facts["statistics"].is_known or facts["statistics"].seconds < COVERED_MIN_S:
         return
-    stopped = {*facts["paused"], *(name for row in facts["releases"] for name in row["unserved"])}
-    expected = (backlogs.keys() & set(facts["runtimes"]["served"])) - stopped
+    outlooks = facts["outlooks"]
+    expected = {name for name in outlooks if outlooks[name]["obstacle"] not in queues.STOPPING}
     quiet = [row for row in facts["quiet"] if row["queue"] in expected]
     for queue in sorted(quiet, key=lambda row: -backlogs[row["queue"]].total.jobs):
         backlog = backlogs[queue["queue"]]
         running = [group for group in facts["long_running"] if group["queue"] == queue["queue"]]
-        if (waits_since := _waits_since(backlog, running, facts["rules"])) is None:
+        if (waits_since := _waits_since(outlooks[queue["queue"]], running, facts)) is None:
             continue
         since = max(waits_since, _quiet_since(queue, running))
         quiet_s = (queue["until"] - since).total_seconds()
@@ -103,15 +103,20 @@ def _may_wait_for_other_queues(queue: Row, since: datetime, facts: Mapping[str, 
     return bool(busy) and not any(_hangs(row, since, facts) for row in busy)
 
 
-def _waits_since(backlog: queues.Backlog, running: list[Row], active: list[Row]) -> datetime | None:
+def _waits_since(
+    outlook: queues.Outlook, running: list[Row], facts: Mapping[str, Any]
+) -> datetime | None:
     """Return since when jobs have waited for a slot, or for a running job to end."""
-    if backlog.in_lanes or (backlog.parked.jobs and any(group["holds_key"] for group in running)):
-        return backlog.oldest
-    limits = [rule for rule in active if rule["held"] and rule["spec"].get("max_running")]
+    now: datetime = facts["now"]
+    passed = outlook["passed"]
+    holds_key = "concurrency_key" in passed and any(group["holds_key"] for group in running)
+    if queues.needs_slots(outlook) or holds_key:
+        return now - timedelta(seconds=outlook["runnable_age_s"])
+    limits = [rule for rule in facts["rules"] if rule["held"] and rule["spec"].get("max_running")]
     starts = [
         group["first_at"]
         for group in running
-        if backlog.held.jobs and rules.may_cover(limits, "limit", group["kind"], group["queue"])
+        if "held" in passed and rules.may_cover(limits, "limit", group["kind"], group["queue"])
     ]
     return min(starts, default=None)
 

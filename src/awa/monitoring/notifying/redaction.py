@@ -49,7 +49,7 @@ async def redacted(conn: Connection, findings: Sequence[Finding], mask: Mask) ->
     quoting = [
         candidate
         for candidate in findings
-        if candidate.rule_id or candidate.code == "dominating_tag"
+        if candidate.rule_id or candidate.code in ("dominating_tag", "dominating_context")
     ]
     sources: dict[str, list[Row]] = defaultdict(list)
     if quoting and mask.names:

@@ -26,7 +26,7 @@ from jinja2.runtime import Context
 from markupsafe import Markup, escape
 
 from awa.core.django_calls import is_beside_arguments
-from awa.core.units import formatting
+from awa.core.units import estimates, formatting
 from awa.toolkit.console.context import database_url, page_context
 from awa.toolkit.console.sorting import sorted_by
 from awa.toolkit.hints import for_console, offers_command
@@ -204,6 +204,7 @@ FILTERS: Final[dict[str, Callable[..., Any]]] = {
     "num": formatting.number,
     "age": formatting.age,
     "span": formatting.span,
+    "roughly": estimates.roughly,
     "duration": formatting.duration,
     "ms": formatting.milliseconds,
     "bytes": formatting.size,
