@@ -14,7 +14,7 @@ async def test_hidden_transaction_of_another_role_is_not_called_young(connect: C
     async with other.transaction():
         await other.execute("SELECT pg_current_xact_id()")
         (found,) = [one for one in await diagnosis.examine(doctor) if one.code == "transactions"]
-    assert "pg_read_all_stats" in found.title
+    assert "pg_read_all_stats" in found.detail
 
 
 async def test_missing_synchronous_standby_is_a_problem(own_server: Server) -> None:

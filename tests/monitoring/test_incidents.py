@@ -144,7 +144,7 @@ async def test_unknown_kind_is_reported_while_its_job_waits_for_a_slot(world, mo
     assert await world.fetch("SELECT count(*) FROM awa.jobs WHERE state = 'available'") == (2,)
     (detail,) = await unknown()
     assert "1 of kind chrage in email" in detail
-    await world.conn.execute("UPDATE awa.runtimes SET kinds = '{chrage}'")
+    await world.conn.execute("UPDATE awa.runtimes SET kinds = '{chrage,charge}'")
     assert await unknown() == []
 
 

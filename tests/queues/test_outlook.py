@@ -86,6 +86,7 @@ class Situation:
     passed: str | None = None  # why other jobs pass the bulk jobs
     ahead: int = PLAIN
     obstacle: str | None = None
+    prepare: Step | None = None  # before the worker starts
     lift: Step | None = None  # no job starts without it
     is_shared: bool = False
     knows_bulk: bool = True
@@ -147,7 +148,9 @@ SITUATIONS = RULES | {
         obstacle="max_running",
     ),
     "rate limit": Situation(
-        lambda stage: stage.client.set_queue_limits("mail", rate_limit=1, rate_period_seconds=600),
+        prepare=lambda stage: stage.client.set_queue_limits(
+            "mail", rate_limit=1, rate_period_seconds=600
+        ),
         ahead=ALL,
         obstacle="rate",
         lift=lambda stage: stage.client.set_queue_limits("mail", rate_limit=None),
@@ -194,6 +197,8 @@ async def test_every_interface_says_what_the_handlers_then_do(
     situation = SITUATIONS[name]
     world = stage.world
     stage.know("first", "plain", "asked", *(["bulk"] if situation.knows_bulk else []))
+    if situation.prepare:
+        await situation.prepare(stage)
     await stage.start(situation.first_queue, is_shared=situation.is_shared)
     await world.enqueue(BULK, "mail", kind="bulk", tags=["tenant:acme"])
     await world.enqueue(PLAIN, "mail", kind="plain")

@@ -188,10 +188,9 @@ def _groups(name: str, backlog: Backlog, facts: Mapping[str, Any]) -> list[_Grou
         for lane in backlog.lanes
     ]
     if rows := facts["samples"].get(name):
-        # The sample gives the shares, so that the groups add up to the backlog.
-        scale = sum(group.jobs.jobs for group in groups) / sum(row["jobs"] for row in rows)
+        sample.fit(rows, total(group.jobs for group in groups))
         bound: Bound = "exact" if all(row["exact"] for row in rows) else "about"
-        groups = [_sampled(row, Count(int(row["jobs"] * scale), bound)) for row in rows]
+        groups = [_sampled(row, Count(row["jobs"], bound)) for row in rows]
     unknown = facts["servers"].get(name, {}).get("unknown_kinds", ())
     return [
         replace(group, reason="unknown_kind")

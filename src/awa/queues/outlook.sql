@@ -141,6 +141,6 @@ SELECT lane.queue, coalesce(j.priority, lane.priority) AS priority, j.kind, j.re
        -- A job that gets another priority goes to the end of its new lane.
        (j.priority IS NULL AND (lane.copy <> awa.resume_copy(), j.lane_seq)
                                < (NOT job.resumes, job.lane_seq)) IS TRUE AS is_before,
-       sum(j.weight) AS jobs, bool_and(j.exact) AS exact, min(j.due_at) AS oldest
+       sum(j.weight)::bigint AS jobs, bool_and(j.exact) AS exact, min(j.due_at) AS oldest
   FROM jobs j JOIN awa.lanes lane ON lane.lane_id = j.lane_id LEFT JOIN job ON true
  GROUP BY 1, 2, 3, 4, 5, 6

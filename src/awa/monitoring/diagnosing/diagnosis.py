@@ -165,7 +165,7 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
         *about_processes(responding),
         *_blocked([row for row in responding if row["blocked_s"]]),
         *queue_findings.about_queues(facts, backlogs),
-        *queue_findings.about_unknown_kinds(facts),
+        *queue_findings.about_unknown_kinds(queue_findings.unknown_kinds(facts), facts["now"]),
         *served_twice_findings.about_served_twice(facts["served_twice"]),
         *flood_findings.about_tags(facts["tags"], facts["rules"]),
         *about_operations(facts),

@@ -154,8 +154,8 @@ def _pause(row: Row) -> str:
     return f"Queue {row['queue']} was paused{by}: “{row['paused_reason']}”."
 
 
-def about_unknown_kinds(facts: Mapping[str, Any]) -> Iterator[Finding]:
-    """Report each kind whose jobs workers return or pass because they don't know it."""
+def unknown_kinds(facts: Mapping[str, Any]) -> list[Row]:
+    """Return by queue and kind the jobs that workers return or pass because they don't know it."""
     now = facts["now"]
     in_backlogs = {(row["queue"], row["kind"]) for row in facts["returned"]}
     passed = [
@@ -165,7 +165,11 @@ def about_unknown_kinds(facts: Mapping[str, Any]) -> Iterator[Finding]:
         for row in outlook["passed_kinds"]
         if outlook["workers"] and (name, row["kind"]) not in in_backlogs
     ]
-    returned = [*facts["unknown_kinds"], *facts["returned"], *passed]
+    return [*facts["unknown_kinds"], *facts["returned"], *passed]
+
+
+def about_unknown_kinds(returned: list[Row], now: datetime) -> Iterator[Finding]:
+    """Report each kind among the rows of `unknown_kinds`."""
     for kind in sorted({row["kind"] for row in returned}):
         rows = [row for row in returned if row["kind"] == kind]
         if waiting := [row for row in rows if row.get("argument")]:
