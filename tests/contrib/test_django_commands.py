@@ -103,9 +103,10 @@ def test_worker_finds_its_tasks_by_path_in_all_queues(
         client.move_job(job, "slow")
         other = client.insert({}, kind="billing.tasks.charge", queue="theirs")
 
-        printed = manage(project, "awa_worker", "--all-queues", "--all-queues-slots=2", "--burst")
+        options = "--all-queues-slots=2", "--except-queue=sms", "--except-queue=x-*", "--burst"
+        printed = manage(project, "awa_worker", "--all-queues", *options)
 
-        assert "all other queues (2 at a time)" in printed
+        assert "all other queues except sms, x-* (2 at a time)" in printed
         assert "hello ada" in printed
         assert not client.get_job(other).errors
 

@@ -122,6 +122,20 @@ async def test_descendant_that_blocks_a_workflow_is_named(shop, reason):
     assert f"{blockers[0]['description']}, which blocks the workflow {job}" in finding.detail
 
 
+@pytest.mark.parametrize(("exceptions", "is_blocked"), [(None, False), (["wo*"], True)])
+async def test_child_in_an_excepted_queue_has_no_worker(shop, exceptions, is_blocked):
+    job = await shop.started(shop.season, 2)
+    await shop.conn.execute(
+        """INSERT INTO awa.runtimes
+                  (id, host, pid, version, roles, kinds, all_queues_slots, except_queues)
+           SELECT gen_random_uuid(), 'host', 1, '', '{worker}', array_agg(kind), 1, %s
+             FROM awa.jobs""",
+        (exceptions,),
+    )
+    blockers = (await shop.client.get_workflow(job))["blocked_by"]
+    assert ("no_worker" in [one["reason"] for one in blockers]) is is_blocked
+
+
 async def test_every_sequence_passes_its_values_after_a_move(shop):
     job = await shop.started(shop.booking, 1)
     await shop.client.signal(job, "later", idempotency_key="e1")

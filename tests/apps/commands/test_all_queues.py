@@ -75,8 +75,20 @@ class TestWithWorker:
         unserved = [found["queues"] for found in findings if found["code"] == "unserved_queue"]
         assert unserved == [["theirs"]]
 
-    def test_list_of_workers_shows_the_slots(self, awa):
+    def test_list_of_workers_shows_the_slots_and_exceptions(self, awa, rows):
+        rows("UPDATE awa.runtimes SET except_queues = '{sms-*}' RETURNING 1")
+
         assert "all others=7" in awa("worker", "list").out
+        assert "except sms-*" in awa("worker", "list").out
+
+    def test_excepted_queue_has_no_worker(self, awa, add, warnings, rows):
+        rows("UPDATE awa.runtimes SET except_queues = '{sl*}' RETURNING 1")
+        add("own", "mail")
+        add("own", "slow")
+
+        assert "will start" not in warnings()
+        assert "has no worker" in warnings()
+        assert "No worker serves it" in awa("queue", "stats", "slow").out
 
 
 @pytest.mark.long
@@ -85,20 +97,30 @@ def test_burst_runs_its_jobs_in_all_queues_and_exits(start, add, rows, tmp_path)
     add("newsletter", "slow")
     add("newsletter", "paused")
     add("other", "theirs")
+    add("newsletter", "sms")
+    add("newsletter", "tenant-1")
     rows("INSERT INTO awa.queue_meta (queue, paused) VALUES ('paused', true) RETURNING 1")
 
-    assert start("worker", "run", "app:client", "--all-queues", "--burst").end().code == 0
+    options = "--all-queues", "--except-queue", "sms", "--except-queue=tenant-*", "--burst"
+    assert start("worker", "run", "app:client", *options).end().code == 0
 
     assert rows("SELECT queue, state::text FROM awa.jobs ORDER BY 1") == [
         ("paused", "available"),
         ("receipts", "completed"),
         ("slow", "completed"),
+        ("sms", "available"),
+        ("tenant-1", "available"),
         ("theirs", "available"),
     ]
 
 
 @pytest.mark.parametrize(
-    "options", [["--all-queues-slots", "5"], ["--all-queues", "--roles", "maintenance"]]
+    "options",
+    [
+        ["--all-queues-slots", "5"],
+        ["--except-queue", "sms"],
+        ["--all-queues", "--roles", "maintenance"],
+    ],
 )
 def test_options_without_effect_are_refused(awa, options):
     assert "--all-queues" in awa("worker", "run", "app:client", *options).err

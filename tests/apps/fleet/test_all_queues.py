@@ -32,3 +32,23 @@ async def test_other_queues_of_all_databases_share_their_slots(fleet):
 
     await eventually(lambda: len(started) >= 7, invariant=True)
     assert sorted(started) == ["eu"] * 3 + ["named"] + ["us"] * 3
+
+
+async def test_exceptions_apply_in_all_databases(fleet):
+    started = []
+
+    @fleet.task(queue="named")
+    async def work() -> None:
+        started.append(awa.current_job().queue)
+
+    for name in "eu", "us":
+        async with fleet[name].connection() as conn:
+            await conn.execute(
+                "SELECT awa.enqueue('work', '{}', queue => q) FROM unnest('{sms,mail}'::text[]) q"
+            )
+
+    await fleet.start(all_queues=True, except_queues=["s*"])
+
+    await eventually(lambda: len(started) >= 2, invariant=True)
+    await fleet.shutdown()
+    assert started == ["mail", "mail"]

@@ -25,6 +25,7 @@ from awa.apps.worker.claiming.listening import Events, ListenerLoop
 from awa.apps.worker.claiming.other_queues import OtherQueuesLoop, make_loops, other_queues_loop
 from awa.apps.worker.claiming.queue_loop import QueueLoop
 from awa.apps.worker.claiming.rules import NewRules
+from awa.apps.worker.claiming.served_twice import ServedTwiceLog
 from awa.apps.worker.crashes.suspects import Probation, Suspects
 from awa.apps.worker.health.heartbeat import Heartbeat, allow_starts
 from awa.apps.worker.health.watchdog import Watchdog
@@ -195,6 +196,8 @@ class Worker:
             self._spawn(self._services, "controls", self._controls.run)
             self._spawn(self._services, "suspects", self.suspects.run)
             self._spawn(self._services, "crashing kinds", self.suspects.containment.run)
+            served_twice = ServedTwiceLog(self, serves_all=self.other_queues is not None)
+            self._spawn(self._services, "queues served twice", served_twice.run)
             sleepers = [loop.wake for loop in self.queues.values()]
             self._spawn(self._beating, "idle queues", partial(check_idle_queues, self, sleepers))
         self._spawn(self._services, "listening", self._listener.run)
@@ -492,6 +495,8 @@ class Worker:
     def _listening(self, listener: Listener | None) -> None:
         self._controls.listen(listener is not None)
         self._new_rules.listen(listener is not None)
+        if self.other_queues is not None:
+            self.other_queues.listen(listener is not None)
         for sleeper in self._sleepers.values():
             sleeper.listen(listener)
         if listener is not None:

@@ -81,7 +81,7 @@ LANGUAGE sql IMMUTABLE RETURN coalesce(hashtextextended(p_value COLLATE "C", 0),
 CREATE OR REPLACE VIEW awa.held_by_value AS
 SELECT nullif(deferred.held_by, '00000000-0000-0000-0000-000000000000') AS rule_id,
        deferred.held_key AS value_key, deferred.queue, deferred.priority, deferred.run_at,
-       deferred.job_id
+       deferred.job_id, deferred.kind
   FROM awa.deferred_jobs deferred WHERE deferred.held_key IS NOT NULL;
 
 -- Counts the jobs that a rule holds for a value, up to p_limit.
@@ -135,18 +135,23 @@ BEGIN
 END $$;
 
 -- Locks and returns the first jobs that a rule holds in a queue: for a value, or (null) for any.
-CREATE OR REPLACE FUNCTION awa.lock_held(p_rule uuid, p_key bigint, p_queue text, p_limit bigint)
+-- With p_kinds, it passes the jobs of other kinds.
+DROP FUNCTION IF EXISTS awa.lock_held(uuid, bigint, text, bigint);
+CREATE OR REPLACE FUNCTION awa.lock_held(p_rule uuid, p_key bigint, p_queue text, p_limit bigint,
+                                         p_kinds text[] DEFAULT NULL)
 RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     IF p_key IS NULL THEN
         RETURN ARRAY(SELECT deferred.job_id FROM awa.deferred_jobs deferred
                       WHERE deferred.held_by = p_rule AND deferred.queue = p_queue
+                        AND (deferred.kind = ANY (p_kinds)) IS NOT FALSE
                       ORDER BY deferred.priority, deferred.run_at, deferred.job_id LIMIT p_limit
                         FOR UPDATE SKIP LOCKED);
     END IF;
     RETURN ARRAY(SELECT held.job_id FROM awa.held_by_value held
                   WHERE held.rule_id = p_rule AND held.value_key = p_key AND held.queue = p_queue
+                    AND (held.kind = ANY (p_kinds)) IS NOT FALSE
                   ORDER BY held.priority, held.run_at, held.job_id LIMIT p_limit
                     FOR UPDATE SKIP LOCKED);
 END $$;

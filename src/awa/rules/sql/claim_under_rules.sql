@@ -110,7 +110,7 @@ BEGIN
             p_queue, p_limit,
             CASE WHEN claimed_count = p_limit OR (NOT is_busy AND has_more IS NOT TRUE)
                  THEN p_limit - claimed_count END,
-            p_claimed_at, has_more IS FALSE AND sweeps_left >= 0, round);
+            p_claimed_at, has_more IS FALSE AND sweeps_left >= 0, round, p_kinds);
         again_s := least(again_s, released.again_s);
         EXIT WHEN released.lanes IS NULL;
         p_lanes := released.lanes;

@@ -45,10 +45,12 @@ END $$;
 -- Releases held jobs for a claim that has gone through its lanes. Returns the turn lanes from which
 -- it should claim now (null: none), and the seconds until another claim is worthwhile.
 -- params: the queue; the claim's limit, its free slots (null: other jobs may wait) and its start;
---         whether no waiting job is left in the lanes; how often it has called this function
+--         whether no waiting job is left in the lanes; how often it has called this function;
+--         the kinds that it takes (null: all)
+DROP FUNCTION IF EXISTS awa.release_for_claim(text, int, int, timestamptz, boolean, int);
 CREATE OR REPLACE FUNCTION awa.release_for_claim(
     p_queue text, p_limit int, p_room int, p_claimed_at timestamptz, p_is_clear boolean,
-    p_round int, OUT lanes awa.lanes[], OUT again_s float8)
+    p_round int, p_kinds text[], OUT lanes awa.lanes[], OUT again_s float8)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     retry_s constant float8 := 0.005;
@@ -56,7 +58,7 @@ DECLARE
     rule uuid;
 BEGIN
     IF p_round = 0 THEN
-        again_s := awa.let_through(p_queue, p_limit);
+        again_s := awa.let_through(p_queue, p_limit, p_kinds);
         has_released := again_s = 0 AND p_room > 0;
     END IF;
     FOR rule IN SELECT active.id FROM awa.active_rules active

@@ -214,10 +214,12 @@ $$;
 -- seconds until another claim is worthwhile, or null if no limit holds a job of this queue.
 -- moves: available (held) -> available
 -- index: the indexes of awa.held_keys, awa.rooms_in_limit and awa.admit_jobs
--- bound: p_limit jobs and 100 values for each limit
+-- bound: p_limit jobs and 100 values for each limit, and the held jobs of other kinds before them
+-- params: the queue, the limit and the kinds of a claim (null: all)
 -- With `per`, they go to the turn lane. At the end of a long backlog, each value would get no more
 -- than its limit for each pass through that backlog.
-CREATE OR REPLACE FUNCTION awa.let_through(p_queue text, p_limit int) RETURNS float8
+DROP FUNCTION IF EXISTS awa.let_through(text, int);
+CREATE OR REPLACE FUNCTION awa.let_through(p_queue text, p_limit int, p_kinds text[]) RETURNS float8
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     poll_s constant float8 := 0.1;
@@ -228,6 +230,7 @@ DECLARE
     ids bigint[];
 BEGIN
     FOR rule IN SELECT * FROM awa.limits_holding(p_queue) LOOP
+        CONTINUE WHEN p_kinds IS NOT NULL AND NOT awa.is_holding_kinds(rule.id, p_queue, p_kinds);
         again_s := least(again_s, poll_s);
         ids := '{}';
         FOR value IN SELECT * FROM awa.rooms_in_limit(rule.id, rule.spec, CASE
@@ -237,7 +240,7 @@ BEGIN
             PERFORM FROM awa.rules stored WHERE stored.id = rule.id FOR NO KEY UPDATE SKIP LOCKED;
             EXIT WHEN NOT FOUND;
             ids := ids || awa.lock_held(rule.id, value.value_key, p_queue,
-                                        least(value.room, p_limit - cardinality(ids)));
+                                        least(value.room, p_limit - cardinality(ids)), p_kinds);
             EXIT WHEN cardinality(ids) >= p_limit;
         END LOOP;
         CONTINUE WHEN ids = '{}';
@@ -245,4 +248,45 @@ BEGIN
         again_s := 0;
     END LOOP;
     RETURN again_s;
+END $$;
+
+-- Returns those of the queues in which a claim could release jobs of these kinds: a fair rule holds
+-- some, or a limit does and has room. One call replaces a claim in each of the queues.
+-- index: the indexes of awa.is_holding_kinds, awa.held_keys and awa.rooms_in_limit;
+--        deferred_jobs_held_by_value
+-- bound: for each rule, the queues; 1,000 values of each limit, and the queues of those with room
+CREATE OR REPLACE FUNCTION awa.queues_with_room(p_queues text[], p_kinds text[]) RETURNS SETOF text
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
+DECLARE
+    values_max constant int := 1000;
+    rule record;
+    queues text[];
+BEGIN
+    FOR rule IN SELECT active.id, active.action, active.spec FROM awa.active_rules active
+                 WHERE active.action IN ('limit', 'fair') AND p_queues <> '{}' LOOP
+        IF rule.action = 'fair' THEN
+            queues := p_queues;
+        ELSIF rule.spec ? 'per' THEN
+            queues := ARRAY(
+                WITH RECURSIVE holding(value_key, queue) AS (
+                    SELECT capacity.value_key, '' FROM awa.rooms_in_limit(
+                               rule.id, rule.spec, awa.held_keys(rule.id, values_max)) capacity
+                     WHERE capacity.room > 0
+                    UNION ALL
+                    -- Skip to the value's next queue in the index.
+                    SELECT holding.value_key, held.queue FROM holding CROSS JOIN LATERAL (
+                        SELECT held.queue FROM awa.held_by_value held
+                         WHERE held.rule_id = rule.id AND held.value_key = holding.value_key
+                           AND held.queue > holding.queue
+                         ORDER BY held.queue, held.priority, held.run_at, held.job_id LIMIT 1) held
+                )
+                SELECT holding.queue FROM holding INTERSECT SELECT unnest(p_queues));
+        ELSE
+            queues := (SELECT p_queues FROM awa.rooms_in_limit(rule.id, rule.spec, '{NULL}') capacity
+                        WHERE capacity.room > 0);
+        END IF;
+        RETURN QUERY SELECT queue FROM unnest(queues) queue
+                      WHERE awa.is_holding_kinds(rule.id, queue, p_kinds);
+    END LOOP;
 END $$;

@@ -6,7 +6,8 @@ from collections import Counter
 import pytest
 
 import awa
-from awa.apps.worker.claiming import queue_search
+from awa.apps.worker.claiming import queue_loop, queue_search, served_twice
+from awa.core.errors import DatabaseError
 from tests.fixtures.waiting import eventually
 
 OTHER_JOBS = """SELECT id, state, attempt, errors, ready_at FROM awa.jobs
@@ -61,6 +62,39 @@ def idle(client, worker_of):
         return not await worker_of(client).other_queues.has_work()
 
     return lambda: eventually(is_idle)
+
+
+@pytest.fixture
+def claims(monkeypatch):
+    """The results of all claims."""
+    results = []
+    claim = queue_loop.claim
+
+    async def recorded(*args, **options):
+        results.append(await claim(*args, **options))
+        return results[-1]
+
+    monkeypatch.setattr(queue_loop, "claim", recorded)
+    return results
+
+
+@pytest.fixture
+def statements(monkeypatch):
+    """The names and parameters of the statements that return rows."""
+    calls = []
+    rows = queue_search.run.rows
+
+    async def recorded(conn, name, params=None):
+        calls.append((name, params))
+        return await rows(conn, name, params)
+
+    monkeypatch.setattr(queue_search.run, "rows", recorded)
+    return calls
+
+
+async def wait_for_calls(statements, name, count):
+    before = len(statements)
+    await eventually(lambda: sum(call[0] == name for call in statements[before:]) >= count)
 
 
 async def test_queues_are_served_however_their_jobs_arrive(client, jobs, idle):
@@ -297,7 +331,7 @@ async def test_jobs_that_a_limiting_rule_holds_are_released(client, jobs):
     await jobs.have_started(4)
 
 
-async def test_idle_search_reads_no_lane(client, jobs, idle, monkeypatch):
+async def test_idle_search_reads_no_lane(client, jobs, idle, statements):
     for number in range(20):
         await jobs.add(f"theirs-{number}", kind="other")
         await jobs.add(f"ours-{number}")
@@ -306,17 +340,175 @@ async def test_idle_search_reads_no_lane(client, jobs, idle, monkeypatch):
     await jobs.have_started(19)
     await idle()
     await idle()
-    statements = []
+    statements.clear()
+
+    await wait_for_calls(statements, "claiming/arrivals", 3)
+
+    assert "claiming/search_lanes" not in dict(statements)
+
+
+async def test_excepted_queues_are_left_alone(client, jobs, idle, world):
+    await client.create_rule("limit", {"max_running": 5}, "queue:sms-held")
+    await jobs.add("sms-returned")
+    await world.return_unknown("sms-returned")
+    for queue in "sms-held", "sms-before", "sms-named", "sms":
+        await jobs.add(queue)
+    await jobs.rows("SELECT awa.sweep_lane(lane_id, 0, 10) FROM awa.lanes")
+
+    await client.start(["sms-named"], all_queues=True, except_queues=["sms-*"])
+    await idle()
+    await jobs.add("sms-later")
+    await jobs.add("mail")
+    await jobs.have_started(3)
+    await idle()
+
+    assert sorted(jobs.started) == ["mail", "sms", "sms-named"]
+
+
+async def test_claims_fill_their_slots_between_jobs_of_other_kinds(
+    client, jobs, claims, monkeypatch
+):
+    monkeypatch.setattr(queue_search, "POLL_MIN_S", 3600.0)  # so that no search helps the claims
+    monkeypatch.setattr(queue_search, "POLL_MAX_S", 3600.0)
+    group = [awa.Draft({}, kind="own")] + [awa.Draft({}, kind="other")] * 1000
+    await client.insert_many(group * 30, queue="mixed")
+
+    await client.start(all_queues=True, roles=["worker"])
+
+    await jobs.have_started(30)
+    assert len(claims[0].jobs) == 10
+
+
+async def test_limit_lets_own_jobs_pass_the_held_jobs_of_other_kinds(client, jobs):
+    await client.create_rule("limit", {"max_running": 2}, "queue:mixed")
+    await jobs.add("mixed", 300, kind="other")
+    await jobs.add("mixed", 5)
+    await jobs.rows("SELECT awa.sweep_lane(lane_id, 0, 1000) FROM awa.lanes")
+    before = await jobs.rows(OTHER_JOBS)
+
+    await client.start(all_queues=True, roles=["worker"])
+
+    await jobs.have_started(5)
+    assert await jobs.rows(OTHER_JOBS) == before
+
+
+@pytest.mark.parametrize("per", [{}, {"per": "kind"}])
+async def test_queues_do_not_claim_while_a_limit_has_no_room(client, jobs, claims, statements, per):
+    spec = {"rate_limit": 1, "rate_period_seconds": 3600, **per}
+    rule = await client.create_rule("limit", spec, "kind:own")
+    for number in range(10):
+        await jobs.add(f"tenant-{number}", 2)
+    await client.start(all_queues=True, roles=["worker"])
+    held = "SELECT FROM awa.deferred_jobs WHERE held_by IS NOT NULL HAVING count(*) = 19"
+    await eventually(lambda: jobs.rows(held))
+    await wait_for_calls(statements, "claiming/arrivals", 3)
+    claims.clear()
+
+    await wait_for_calls(statements, "claiming/arrivals", 15)
+    assert len(claims) <= 1  # one may have been in flight
+
+    await client.change_rule(rule["id"], spec={**spec, "rate_limit": 100})
+    await jobs.have_started(20)
+
+
+async def test_queues_take_turns_under_a_limit(client, jobs):
+    await client.create_rule("limit", {"max_running": 1}, "kind:own")
+    for queue in "abc":
+        await jobs.add(queue, 20)
+
+    await client.start(all_queues=True, roles=["worker"])
+
+    await jobs.have_started(60)
+    assert set(jobs.started[3:15]) == set("abc")
+
+
+@pytest.mark.parametrize("trouble", ["failed search", "lost connections"])
+async def test_search_starts_afresh(client, jobs, idle, monkeypatch, trouble):
+    await jobs.add("later", 300, kind="other")
+    await client.start(all_queues=True, roles=["worker"])
+    await idle()
+    # Like a job at a position that the database has given out a second time, it isn't an arrival.
+    await jobs.conn.execute(
+        "UPDATE awa.ready_entries SET kind = 'own' WHERE job_id = (SELECT min(id) FROM awa.jobs)"
+    )
     rows = queue_search.run.rows
 
-    async def counted(conn, name, *args):
-        statements.append(name)
-        return await rows(conn, name, *args)
+    async def failing(conn, name, params=None):
+        if name == "claiming/arrivals":
+            monkeypatch.setattr(queue_search.run, "rows", rows)
+            raise DatabaseError("the search has failed")
+        return await rows(conn, name, params)
 
-    monkeypatch.setattr(queue_search.run, "rows", counted)
-    await eventually(lambda: statements.count("claiming/arrivals") >= 3)
+    if trouble == "failed search":
+        monkeypatch.setattr(queue_search.run, "rows", failing)
+    else:
+        await jobs.conn.execute(
+            """SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+                WHERE datname = current_database() AND pid <> pg_backend_pid()
+                  AND backend_type = 'client backend'"""
+        )
 
-    assert "claiming/search_lanes" not in statements
+    await jobs.have_started(1)
+
+
+async def test_star_names_a_queue_and_points_to_all_queues(client, jobs, caplog):
+    await jobs.add("*")
+
+    await client.start(["*"])
+
+    await jobs.have_started(1)
+    assert "--all-queues" in caplog.text
+
+
+class TestQueueThatIsServedTwice:
+    @pytest.fixture
+    async def careful(self, database_url, monkeypatch):
+        monkeypatch.setattr(served_twice, "CHECK_INTERVAL_S", 0.01)
+        async with awa.AsyncClient(database_url) as careful:
+
+            @careful.task(kind="own")
+            async def own() -> None: ...
+
+            yield careful
+            await careful.shutdown()
+
+    @pytest.fixture
+    def logged(self, caplog, statements):
+        async def lines():
+            await wait_for_calls(statements, "engine/served_twice", 5)
+            return [line for line in caplog.messages if "--except-queue" in line]
+
+        return lines
+
+    @pytest.mark.parametrize("starts_first", [True, False])
+    async def test_is_logged_once_by_a_worker(self, client, jobs, careful, logged, starts_first):
+        if starts_first:
+            await careful.start(["sms"])
+            await eventually(lambda: jobs.rows("SELECT FROM awa.runtimes"))
+        await client.start(["named"], all_queues=True)
+        if not starts_first:
+            await careful.start(["sms"])
+
+        lines = await logged()
+
+        assert 1 <= len(lines) <= 2
+        assert all("--except-queue=sms" in line and "awa queue limit" in line for line in lines)
+
+    async def test_is_not_logged_with_a_remedy(self, client, jobs, careful, logged, world):
+        await world.limit("mail", max_running=1)
+        await careful.start(["sms", "mail"])
+
+        await client.start(all_queues=True, except_queues=["sms"])
+
+        assert await logged() == []
+
+    async def test_many_are_summed_up(self, client, jobs, careful, caplog, statements):
+        await careful.start([f"tenant-{number}" for number in range(8)])
+        await eventually(lambda: "engine/served_twice" in dict(statements))
+
+        await client.start(all_queues=True)
+
+        await eventually(lambda: "3 more queues" in caplog.text)
 
 
 @pytest.mark.parametrize(
@@ -325,6 +517,11 @@ async def test_idle_search_reads_no_lane(client, jobs, idle, monkeypatch):
         ({"all_queues": "yes"}, "all_queues"),
         ({"all_queues": True, "roles": ["maintenance"]}, "all_queues"),
         ({"all_queues_slots": 5}, "all_queues_slots"),
+        ({"queues": ["mail"], "except_queues": ["sms"]}, "except_queues"),
+        ({"all_queues": True, "except_queues": "sms"}, "except_queues"),
+        ({"all_queues": True, "except_queues": [""]}, "except_queues"),
+        ({"all_queues": True, "except_queues": [5]}, "except_queues"),
+        ({"queues": ["*"], "all_queues": True}, "queues"),
         ({"all_queues": True, "all_queues_slots": 0}, "all_queues_slots"),
         ({"all_queues": True, "all_queues_slots": 2, "max_workers": 3}, "all_queues_slots"),
     ],

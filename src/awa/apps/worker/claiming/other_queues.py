@@ -22,6 +22,7 @@ from awa.apps.worker.support.services import kept_alive
 from awa.apps.worker.support.status import QueueStatus
 from awa.core.all_queues import OTHER_QUEUES
 from awa.core.db import run
+from awa.core.db.errors import is_lost_connection
 from awa.core.db.run import Connection
 from awa.core.engine.observing import metrics
 from awa.core.engine.working.claim import Claimed
@@ -35,6 +36,7 @@ class OtherQueuesLoop(QueueLoop):
         super().__init__(worker, options)
         self._may_claim_ahead = self.slots.goes_ahead = False
         self._others = options
+        self._is_listening = False
         self._turns = QueueTurns()
         self._search = QueueSearch(worker, options, self._found)
 
@@ -72,14 +74,20 @@ class OtherQueuesLoop(QueueLoop):
         self._turns.rate_changed(queue)
         self.wake.notify()
 
+    def listen(self, is_listening: bool) -> None:
+        """Record whether notifications arrive. If they stop, a connection was lost."""
+        if self._is_listening and not is_listening:
+            self._search.restart()
+        self._is_listening = is_listening
+
     def status(self, cancel_grace_s: float) -> QueueStatus:
         """Return how many slots are busy and lost. May be called from any thread."""
         status = super().status(cancel_grace_s)
         return replace(status, claims_fail=status.claims_fail or self._search.retry.keeps_failing)
 
-    def _found(self, queues: Collection[str]) -> None:
+    def _found(self, claimable: Collection[str], blocked: Collection[str]) -> None:
         stands_back = self._worker.suspects.containment.stands_back
-        self._turns.keep({queue for queue in queues if not stands_back(queue)})
+        self._turns.keep({queue for queue in claimable if not stands_back(queue)}, blocked)
         self.wake.notify()
 
     async def _claim(self, limit: int) -> Claimed | None:
@@ -90,13 +98,16 @@ class OtherQueuesLoop(QueueLoop):
         self.claims_from = queue
         self._own_kinds = self._search.own_kinds(queue)
         claimed = await super()._claim(share)
-        self._search.check_again(queue)
-        if claimed is not None:
-            self._turns.claimed(queue, claimed)
-            if claimed.jobs:
-                self._search.soon()
-            if claimed.held is not None and claimed.held.why != "rule":
-                metrics.CLAIMS_LIMITED.add(1, queue, claimed.held.why)
+        if claimed is None:
+            if is_lost_connection(self._last_error):
+                self._search.restart()
+            return None
+        self._search.claimed(queue, claimed.jobs)
+        self._turns.claimed(queue, claimed)
+        if claimed.jobs or (claimed.held is not None and claimed.held.why == "rule"):
+            self._search.soon()
+        if claimed.held is not None and claimed.held.why != "rule":
+            metrics.CLAIMS_LIMITED.add(1, queue, claimed.held.why)
         return claimed
 
     async def _pause(self, claimed: Claimed, *, backlog: bool) -> None:

@@ -2,7 +2,8 @@
 
 Producers notify only the workers that name a queue, so the search polls. One statement returns the
 lanes in which jobs have arrived, and a second one reads only those. Behind a backlog of other
-kinds, it continues where it has stopped. See core/schema/functions/claiming/own_kinds.sql.
+kinds, it continues where it has stopped, and so do claims. The first statement also tells in which
+queues a limit rule has room. See core/schema/functions/claiming/own_kinds.sql.
 """
 
 from __future__ import annotations
@@ -22,12 +23,12 @@ from awa.core.db import run
 from awa.core.db.pool import connection
 from awa.core.db.run import Connection, Row
 from awa.core.engine.maintaining import maintenance_tasks
-from awa.core.engine.working.claim import OwnKinds
+from awa.core.engine.working.claim import ClaimedJob, OwnKinds
 from awa.core.errors import AwaError
 from awa.core.logs import Log
 from awa.core.support.waiting import Backoff, wait
 
-# The interval between two searches: after jobs have run, and when idle.
+# The interval between two searches: after jobs have run or while a limit holds some, and when idle.
 POLL_MIN_S: Final = 0.1
 POLL_MAX_S: Final = 1.0
 # With many lanes, the interval grows by this multiple of the time that a search takes.
@@ -80,6 +81,8 @@ class _Lanes:
     with_other_kinds: set[int] = field(default_factory=set)
     with_own_kinds: dict[str, set[int]] = field(default_factory=dict)  # by queue
     progress: dict[int, _Progress] = field(default_factory=dict)
+    # By queue and lane, where the next claim begins to read. Claims advance it between searches.
+    claim_from: dict[str, dict[int, int]] = field(default_factory=dict)
 
     def read_later(self, lanes: Iterable[int]) -> None:
         """Add lanes to the end of the unread ones."""
@@ -88,11 +91,6 @@ class _Lanes:
     def record(self, row: Row) -> None:
         """Record a row of awa.search_lanes."""
         lane, queue = row["lane_id"], row["queue"]
-        own = self.with_own_kinds.pop(queue, set()) - {lane}
-        if row["has_own"]:
-            own.add(lane)
-        if own:
-            self.with_own_kinds[queue] = own
         if row["is_paused"]:
             self.paused.add(lane)
         if row["other_kinds"] or row["read_to"]:
@@ -101,8 +99,17 @@ class _Lanes:
             self.progress[lane] = _Progress(row["read_to"], row["seen"])
         else:
             self.progress.pop(lane, None)
-        if row["is_unfinished"]:
+        claim_from = self.claim_from.setdefault(queue, {})
+        if row["is_unfinished"]:  # claims may be further ahead, and continue meanwhile
+            claim_from[lane] = max(claim_from.get(lane, 0), row["read_to"])
             self.read_later([lane])
+            return
+        claim_from[lane] = row["read_to"]
+        own = self.with_own_kinds.pop(queue, set()) - {lane}
+        if row["has_own"]:
+            own.add(lane)
+        if own:
+            self.with_own_kinds[queue] = own
 
     def reread_other_kinds(self) -> None:
         """Read the lanes that had other kinds again, from their front."""
@@ -112,13 +119,17 @@ class _Lanes:
 
 
 class QueueSearch:
-    """The search of one worker. After each step, `on_found` gets all queues that have its jobs."""
+    """The search of one worker.
+
+    After each step, `on_found` gets the queues in which it can claim jobs, and those in which all
+    its jobs wait for room under a limit rule.
+    """
 
     def __init__(
         self,
         worker: WorkerContext,
         options: OtherQueues,
-        on_found: Callable[[Collection[str]], None],
+        on_found: Callable[[Collection[str], Collection[str]], None],
     ) -> None:
         self.retry: Retry = Retry("looking for queues with jobs")
         self._worker = worker
@@ -128,6 +139,9 @@ class QueueSearch:
         self._on_found = on_found
         self._arrivals = _Arrivals()
         self._lanes = _Lanes()
+        self._must_restart = False
+        self._last_connection: Connection | None = None
+        self._waits_for_room = False
         self._kinds: list[str] = []
         self._unknown_kinds: set[str] = set()
         self._reread_at_s = monotonic()
@@ -139,16 +153,30 @@ class QueueSearch:
 
     def own_kinds(self, queue: str) -> OwnKinds:
         """Return the kinds for a claim from this queue, and where in its lanes they begin."""
-        lanes = self._lanes
-        deep = lanes.with_own_kinds.get(queue, set()) & lanes.progress.keys()
-        return OwnKinds(self._kinds, {lane: lanes.progress[lane].read_to for lane in deep})
+        return OwnKinds(self._kinds, dict(self._lanes.claim_from.get(queue, {})))
 
-    def check_again(self, queue: str) -> None:
-        """Find out in the next step whether this queue still has jobs."""
-        self._lanes.read_later(self._lanes.with_own_kinds.get(queue, ()))
+    def claimed(self, queue: str, jobs: Iterable[ClaimedJob]) -> None:
+        """Continue behind these jobs, and find out in the next step whether the queue has more.
+
+        That step also returns to the jobs that the claim has passed because they were locked.
+        """
+        lanes = self._lanes
+        claim_from = lanes.claim_from.setdefault(queue, {})
+        for job in jobs:
+            if job.lane_id in lanes.with_other_kinds:
+                claim_from[job.lane_id] = max(claim_from.get(job.lane_id, 0), job.lane_seq + 1)
+                lanes.read_later([job.lane_id])
+        lanes.read_later(lanes.with_own_kinds.get(queue, ()))
+
+    def restart(self) -> None:
+        """Forget what was read, because a statement has failed or a connection was lost.
+
+        After a crash or a failover, positions and transaction IDs may be given out a second time.
+        """
+        self._must_restart = True
 
     def soon(self) -> None:
-        """Search again shortly, because jobs that have just run often lead to others."""
+        """Search again shortly, because jobs that have just run lead to others, or fill a limit."""
         self._soon.set()
 
     async def run(self) -> None:
@@ -167,22 +195,40 @@ class QueueSearch:
                 await asyncio.sleep(min(took_s / 2, POLL_MAX_S))
                 continue
             await asyncio.sleep(min(POLL_MIN_S + REST_FACTOR * took_s, POLL_MAX_S))
-            if self._soon.is_set() or await wait(self._soon, self._poll.advance()):
+            if (
+                self._waits_for_room
+                or self._soon.is_set()
+                or await wait(self._soon, self._poll.advance())
+            ):
                 self._poll.reset()
 
     async def step(self) -> bool:
         """Read a bounded number of jobs. Returns False if more are left to read."""
         async with self._stepping:
-            self._reread_if_due()
-            async with connection(self._worker.pool) as conn:
-                holding = await self._find_arrivals(conn)
-                unread = len(self._lanes.unread)
-                rows = await self._read_lanes(conn)
-            self._on_found(self._lanes.with_own_kinds.keys() | holding)
-            await self._learn_kinds({kind for row in rows for kind in row["other_kinds"]})
-            is_complete = len(rows) == unread and not any(row["is_unfinished"] for row in rows)
-            self._is_rereading = self._is_rereading and not is_complete
-            return is_complete and self._kinds == self._current_kinds()
+            try:
+                return await self._step()
+            except BaseException:
+                self.restart()
+                raise
+
+    async def _step(self) -> bool:
+        self._reread_if_due()
+        async with connection(self._worker.pool) as conn:
+            # The pool replaces a lost connection without an error.
+            if self._last_connection is not None and self._last_connection.closed:
+                self.restart()
+            self._last_connection = conn
+            outside = await self._find_arrivals(conn)
+            unread = len(self._lanes.unread)
+            rows = await self._read_lanes(conn)
+        claimable = self._lanes.with_own_kinds.keys() | outside["claimable"]
+        blocked = set(outside["held"]) - claimable
+        self._waits_for_room = bool(blocked)
+        self._on_found(claimable, blocked)
+        await self._learn_kinds({kind for row in rows for kind in row["other_kinds"]})
+        is_complete = len(rows) == unread and not any(row["is_unfinished"] for row in rows)
+        self._is_rereading = self._is_rereading and not is_complete
+        return is_complete and self._kinds == self._current_kinds() and not self._must_restart
 
     def _current_kinds(self) -> list[str]:
         return [kind for kind in self._worker.ledger.kinds if kind not in self._common_kinds]
@@ -199,8 +245,12 @@ class QueueSearch:
             self._rereading_s = 0.0
             self._is_rereading = True
 
-    async def _find_arrivals(self, conn: Connection) -> set[str]:
-        """Note the lanes to read, and return the queues in which its jobs wait outside of lanes."""
+    async def _find_arrivals(self, conn: Connection) -> Row:
+        """Note the lanes to read, and return the row of the statement `arrivals`."""
+        if self._must_restart:
+            self._must_restart = False
+            self._arrivals = _Arrivals()
+            self._lanes = _Lanes()
         arrivals = self._arrivals
         params = {
             "runtime": self._worker.ledger.runtime_id,
@@ -215,14 +265,12 @@ class QueueSearch:
         }
         (row,) = await run.rows(conn, "claiming/arrivals", params)
         if arrivals.server_started_at not in (None, row["server_started_at"]):
-            # After a failover, positions and transaction IDs may be given out a second time.
-            self._arrivals = _Arrivals()
-            self._lanes = _Lanes()
+            self.restart()  # a pooler has hidden the lost connection
             return await self._find_arrivals(conn)
         arrivals.advance(row)
         self._lanes.paused.difference_update(row["resumed"])
         self._lanes.read_later([*row["lanes"], *row["resumed"]])
-        return set(row["holding"])
+        return row
 
     async def _read_lanes(self, conn: Connection) -> list[Row]:
         """Read the first unread lanes, and return the rows of awa.search_lanes."""

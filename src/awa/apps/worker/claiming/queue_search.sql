@@ -9,12 +9,26 @@ UPDATE awa.runtimes
 
 
 -- name: arrivals
--- Returns the lanes that a search has to read, and the queues in which its jobs wait outside of
--- lanes, because a rule holds them or another worker has returned them.
--- index: the indexes of awa.find_arrivals, awa.queues_holding_kinds and awa.unknown_kinds
+-- Returns the lanes that a search has to read, the queues in which a rule holds its jobs, and those
+-- in which a claim would find jobs outside of lanes: held ones, or ones that a worker has returned.
+-- index: the indexes of awa.find_arrivals, awa.queues_holding_kinds, awa.queues_with_room and
+--        awa.unknown_kinds
 -- bound: the bounds of these functions, and the paused lanes
 -- params: runtime, kinds; named, seen, settled, mark (see awa.find_arrivals); paused (lanes);
 --         exceptions (patterns of queues), max_kinds
+WITH deferred AS MATERIALIZED (
+    SELECT job.queue, job.is_held
+      FROM (SELECT awa.queues_holding_kinds(%(kinds)s::text[]), true
+             UNION
+            SELECT returned.queue, false FROM awa.unknown_kinds(%(max_kinds)s::int) returned
+             WHERE returned.kind = ANY (%(kinds)s::text[]) AND returned.knowing > 0)
+           job(queue, is_held)
+     WHERE job.queue <> ALL (%(named)s::text[])
+       AND NOT awa.is_excepted(job.queue, %(exceptions)s::text[])
+       AND NOT awa.is_paused_for(job.queue, %(runtime)s)
+), held AS MATERIALIZED (
+    SELECT ARRAY(SELECT deferred.queue FROM deferred WHERE deferred.is_held) AS queues
+)
 SELECT found.last_position, found.mark::text, found.seen::text,
        ARRAY(SELECT lane.lane_id FROM awa.lanes lane
               WHERE lane.lane_id = ANY (found.lanes)
@@ -25,17 +39,12 @@ SELECT found.last_position, found.mark::text, found.seen::text,
               WHERE lane.lane_id = ANY (%(paused)s::int[])
                 AND NOT EXISTS (SELECT FROM awa.queue_meta m WHERE m.queue = lane.queue AND m.paused)
                 AND NOT (SELECT awa.is_paused_runtime(%(runtime)s))) AS resumed,
-       ARRAY(SELECT held.queue
-               FROM (SELECT awa.queues_holding_kinds(%(kinds)s::text[])
-                      UNION
-                     SELECT returned.queue FROM awa.unknown_kinds(%(max_kinds)s::int) returned
-                      WHERE returned.kind = ANY (%(kinds)s::text[]) AND returned.knowing > 0)
-                    held(queue)
-              WHERE held.queue <> ALL (%(named)s::text[])
-                AND NOT awa.is_excepted(held.queue, %(exceptions)s::text[])
-                AND NOT awa.is_paused_for(held.queue, %(runtime)s)) AS holding
-  FROM awa.find_arrivals(%(named)s::text[], %(seen)s::pg_snapshot, %(settled)s::bigint,
-                         %(mark)s::xid8) found
+       held.queues AS held,
+       ARRAY(SELECT awa.queues_with_room(held.queues, %(kinds)s::text[])
+              UNION
+             SELECT deferred.queue FROM deferred WHERE NOT deferred.is_held) AS claimable
+  FROM held, awa.find_arrivals(%(named)s::text[], %(seen)s::pg_snapshot, %(settled)s::bigint,
+                               %(mark)s::xid8) found
 
 
 -- name: search_lanes

@@ -9,7 +9,7 @@ from time import monotonic
 from typing import Final
 
 from awa.apps.worker.support.pacing import LONGEST_S
-from awa.core.engine.working.claim import Claimed
+from awa.core.engine.working.claim import Claimed, ClaimThrottle
 
 # A queue whose claims find nothing waits twice as long each time, within these limits.
 EMPTY_WAIT_MIN_S: Final = 0.01
@@ -23,26 +23,53 @@ class _Turn:
     ready_at_s: float = 0.0
     empty_wait_s: float = 0.0
     waits_for_rate: bool = False
+    waits_for_rule: bool = False
+    is_repeated: bool = False  # whether it has just got a second claim in a row
+    served_at_s: float = 0.0
 
 
 class QueueTurns:
-    """The queues that have jobs, in the order of their next claims."""
+    """The queues that have jobs, in the order of their next claims.
+
+    A queue is *blocked* while its jobs wait for room under a limit rule. It doesn't claim then.
+    """
 
     def __init__(self) -> None:
         self._turns: dict[str, _Turn] = {}
+        self._blocked: dict[str, _Turn] = {}  # in the order in which they were blocked
 
     def __len__(self) -> int:
-        return len(self._turns)
+        return len(self._turns) + len(self._blocked)
 
-    def keep(self, queues: Collection[str]) -> None:
-        """Keep only these queues. New ones join at the end."""
-        self._turns = {queue: turn for queue, turn in self._turns.items() if queue in queues}
-        self._turns |= {queue: _Turn() for queue in queues if queue not in self._turns}
+    def keep(self, claimable: Collection[str], blocked: Collection[str]) -> None:
+        """Keep only these queues. New ones join at the end, the least recently served first."""
+        # The search may be older than the end of a job, so a claim must confirm its result.
+        unconfirmed = {
+            queue
+            for queue, turn in self._turns.items()
+            if queue in blocked and (turn.is_repeated or not turn.waits_for_rule)
+        }
+        claimable, blocked = {*claimable, *unconfirmed}, set(blocked) - unconfirmed
+        known = self._blocked | self._turns
+        known |= {queue: _Turn() for queue in (*claimable, *blocked) if queue not in known}
+        self._turns = {queue: turn for queue, turn in self._turns.items() if queue in claimable}
+        joining = [queue for queue in claimable if queue not in self._turns]
+        for queue in sorted(joining, key=lambda queue: known[queue].served_at_s):
+            self._turns[queue] = known[queue]
+        self._blocked = {queue: turn for queue, turn in known.items() if queue in blocked}
 
     def jobs_ended(self, queue: str) -> None:
-        """Give a queue a turn, because its next job may have waited for one that has ended."""
-        if not self._turns.setdefault(queue, _Turn()).waits_for_rate:
-            self._turns[queue] = _Turn()
+        """Give a queue a turn, because its next job may have waited for one that has ended.
+
+        Under a limit rule, a blocked queue goes first. Otherwise this one would keep the room.
+        """
+        is_blocked = queue in self._blocked
+        turn = self._blocked.pop(queue, None) or self._turns.get(queue) or _Turn()
+        if (is_blocked or turn.waits_for_rule) and self._blocked:
+            first = next(iter(self._blocked))
+            self._turns[first] = _Turn(served_at_s=self._blocked.pop(first).served_at_s)
+            self._turns.pop(queue, None)
+        self._turns[queue] = turn if turn.waits_for_rate else _Turn(served_at_s=turn.served_at_s)
 
     def rate_changed(self, queue: str) -> None:
         """End the wait of a queue, because its rate limit has changed."""
@@ -70,6 +97,15 @@ class QueueTurns:
             return
         held = claimed.held
         turn.waits_for_rate = held is not None and held.why == "rate"
+        turn.waits_for_rule = held is not None and held.why == "rule"
+        # The claim may have released jobs. If other queues claimed before the next one, each of
+        # them would release jobs for the same room.
+        has_released = held == ClaimThrottle("rule", 0.0) and not claimed.jobs
+        turn.is_repeated = has_released and not turn.is_repeated
+        if turn.is_repeated:
+            self._turns = {queue: turn} | self._turns
+        if claimed.jobs:
+            turn.served_at_s = monotonic()
         if claimed.jobs or claimed.more:
             turn.empty_wait_s = 0.0
         else:

@@ -100,10 +100,11 @@ BEGIN
             aged_share := lane_order.aged_share;
         END IF;
         -- The loop for rules also passes the jobs of other kinds, and sees those that this
-        -- transaction has put back. Without either, it isn't needed.
+        -- transaction has put back. Without either, it isn't needed, unless rules change
+        -- which jobs come next.
         IF p_kinds IS NOT NULL THEN
             taken_back := awa.take_back_returned(p_queue, p_kinds, p_limit);
-            IF taken_back = 0 AND awa.has_only_kinds(lanes, p_kinds, p_limit) THEN
+            IF taken_back = 0 AND NOT has_rules AND awa.has_only_kinds(lanes, p_kinds, p_limit) THEN
                 p_kinds := NULL;
             END IF;
         END IF;

@@ -6,14 +6,16 @@
 CREATE OR REPLACE FUNCTION awa.front_jobs() RETURNS int LANGUAGE sql IMMUTABLE RETURN 200;
 
 -- Reads the next unclaimed rows of a lane. Returns their number, the position at which to continue,
--- the positions of the jobs of these kinds (null: none), and the other kinds.
+-- the positions of the jobs of these kinds (null: none) and their number, and the other kinds.
 -- index: ready_entries (lane_id, lane_seq), the indexes of awa.unclaimed_among and awa.dead_between
 -- bound: p_limit rows
 -- Each range of `own` begins right after a job of another kind. So a claim among these ranges
 -- leaves no empty gaps pending.
+DROP FUNCTION IF EXISTS awa.read_kinds;
 CREATE OR REPLACE FUNCTION awa.read_kinds(
     p_lane int, p_kinds text[], p_from bigint, p_limit int,
-    OUT walked int, OUT next_seq bigint, OUT own int8multirange, OUT other_kinds text[])
+    OUT walked int, OUT next_seq bigint, OUT own int8multirange, OUT own_jobs int,
+    OUT other_kinds text[])
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
@@ -40,8 +42,10 @@ BEGIN
                           WHERE job.kind <> ALL (p_kinds) AND (job.seq <@ dead) IS NOT TRUE);
     IF kinds <@ p_kinds AND dead IS NULL THEN
         own := int8multirange(int8range(p_from, next_seq));
+        own_jobs := walked;
     ELSIF kinds && p_kinds THEN
-        SELECT range_agg(int8range(coalesce(job.previous + 1, p_from), job.seq + 1)) INTO own
+        SELECT range_agg(int8range(coalesce(job.previous + 1, p_from), job.seq + 1)), count(*)
+          INTO own, own_jobs
           FROM (SELECT entry.*, lag(entry.seq) OVER (ORDER BY entry.seq) AS previous
                   FROM unnest(seqs, kinds) entry(seq, kind)
                  WHERE (entry.seq <@ dead) IS NOT TRUE) job
@@ -97,7 +101,7 @@ END $$;
 
 -- Returns the positions that a claim for these kinds may take in a lane, or null for all.
 -- index: the indexes of awa.read_kinds and awa.lane_heads
--- bound: p_limit and awa.front_jobs() rows
+-- bound: p_limit and awa.front_jobs() rows; among other kinds, further pages of 20,000 rows in all
 -- The jobs that a claim passes stay in their place, as pending ranges in each later claim row. If
 -- nobody takes them, these rows would grow without end. So beyond a limit, the worker claims the
 -- other jobs too, and returns them as it does in a queue that it names.
@@ -106,15 +110,26 @@ CREATE OR REPLACE FUNCTION awa.positions_of_kinds(
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     pending_max_ranges constant int := 1000;
+    rows_left int := 20000;
+    page_rows int := p_limit + awa.front_jobs();
     page record;
+    own int8multirange := '{}';
 BEGIN
-    page := awa.read_kinds(p_lane, p_kinds, p_from, p_limit + awa.front_jobs());
-    IF page.own IS NULL THEN
-        RETURN '{}';
+    LOOP
+        page := awa.read_kinds(p_lane, p_kinds, p_from, page_rows);
+        own := own + coalesce(page.own, '{}');
+        p_limit := p_limit - coalesce(page.own_jobs, 0);
+        EXIT WHEN p_limit <= 0 OR page.walked < page_rows OR rows_left = 0;
+        p_from := page.next_seq;
+        page_rows := least(4 * page_rows, rows_left);
+        rows_left := rows_left - page_rows;
+    END LOOP;
+    IF isempty(own) THEN
+        RETURN own;
     END IF;
     PERFORM FROM awa.lane_heads head, unnest(head.owed)
       WHERE head.lane_id = p_lane OFFSET pending_max_ranges LIMIT 1;
-    RETURN CASE WHEN NOT FOUND THEN page.own END;
+    RETURN CASE WHEN NOT FOUND THEN own END;
 END $$;
 
 -- Returns whether a queue is paused, or the release of a runtime.
