@@ -59,7 +59,7 @@ def served_twice_words(queue: str) -> ServedTwice:
     exception = Command(()).plus_option("--except-queue", queue).words[0]
     return ServedTwice(
         f"Queue {queue} has its own worker, and a worker with --all-queues also serves it",
-        "The slots and the rate of its own worker don't limit the other one.",
-        f"Restart the other worker with {exception}, or limit the queue for all workers together.",
+        "The slots and the rate of its own worker don't limit the second one.",
+        f"Add {exception} to --all-queues, or limit the queue for all workers together.",
         str(Command.of("queue", "limit", "--max-running", "N").plus_name(queue)),
     )

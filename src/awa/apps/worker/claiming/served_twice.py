@@ -12,7 +12,7 @@ from awa.core.errors import AwaError
 from awa.core.logs import Log
 from awa.core.units.formatting import quantity
 
-CHECK_INTERVAL_S: Final = 10.0
+CHECK_INTERVAL_S: Final = 5.0
 CHECK_MAX_QUEUES: Final = 1_000
 LOGGED_MAX_QUEUES: Final = 5
 
