@@ -39,3 +39,14 @@ async def test_findings_have_the_count_and_the_repair(client, conn, deployed):
     await client.change_cron_jobs(kind="invoice", to_queue="invoices")
     await client.change_cron_jobs(kind="send_report", to_kind="mail_report")
     assert await findings(conn) == {}
+
+
+async def test_excepted_queue_of_a_schedule_has_no_worker(client, conn, deployed):
+    await client.start(all_queues=True, except_queues=["bill*"], roles={"worker"})
+
+    finding = (await findings(conn))["schedules_without_worker"]
+    served = await client.change_cron_jobs(kind="invoice", to_queue="other", preview=True)
+    excepted = await client.change_cron_jobs(kind="invoice", to_queue="bills", preview=True)
+
+    assert finding.subject == "invoice"
+    assert len(excepted["warnings"]) == len(served["warnings"]) + 1
