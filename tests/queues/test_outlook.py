@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 import awa as library
+from awa.core.db import run as statements
 from awa.core.units.estimates import roughly
 from awa.monitoring.diagnosing import diagnosis
 from awa.queues import outlook
@@ -394,3 +395,25 @@ async def test_doctor_gives_no_all_clear_beside_a_flood(world: World) -> None:
 )
 def test_estimate_is_rounded_to_the_nearest_unit(seconds: float, words: str) -> None:
     assert roughly(seconds) == words
+
+
+async def test_worker_publishes_the_slots_that_its_queues_share(
+    stage: Stage, console: Visitor
+) -> None:
+    stage.know("first")
+    await stage.world.enqueue(queue="sms", kind="first")
+    await stage.client.start([("mail", 1), ("sms", 1)], max_workers=1, roles=["worker"])
+    await eventually(lambda: stage.log)
+    await stage.world.enqueue(queue="mail", kind="first")
+    queue = await mail(console)
+    assert (queue["obstacle"], queue["shared_with"]) == ("shared_slots", {"sms": 1})
+
+
+async def test_turns_of_a_flood_are_no_arrivals(stage: Stage) -> None:
+    world = stage.world
+    await world.enqueue(5, "mail", kind="bulk", tags=["tenant:acme"])
+    await stage.put_in_force("fair", "noisy")
+    assert len(await kit.take(world, 2, "mail")) == 2
+    params = {"after_position": 0, "upto_position": 10**9, "seen": None, "recent": 0}
+    (row,) = await statements.rows(world.conn, "observing/activity_arrived", params)
+    assert row["jobs"] == 5

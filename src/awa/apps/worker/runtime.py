@@ -366,6 +366,7 @@ class Worker:
                 schedules=schedules,
                 on_failed=on_failed,
                 kinds=kinds,
+                max_workers=self._max_workers,
                 isolates=True,
                 releases_turns=True,
                 knows_relay=True,

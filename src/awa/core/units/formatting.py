@@ -56,33 +56,6 @@ def limit_words(limits: Mapping[str, Any]) -> str:
     return " and ".join(phrases) or "has no limit"
 
 
-def outlook_words(queue: Mapping[str, Any]) -> str:
-    """Describe where a queue's backlog is heading: "will be empty in about 4 min"."""
-    if queue["paused"]:
-        return "is paused"
-    if queue.get("workers") == 0 and (queue["empty_in_s"] or queue["worked_off_in_s"]):
-        return "won't get shorter until a worker serves it"
-    if queue["empty_in_s"]:
-        return f"will be empty in about {format_span(queue['empty_in_s'])}"
-    if queue["worked_off_in_s"]:
-        length = format_span(queue["worked_off_in_s"])
-        return f"is {queue['trend']}; without new jobs, it would be empty in about {length}"
-    if (
-        queue["trend"] in {"empty", "failing"}
-        and (blocked := queue.get("blocked"))
-        and blocked.jobs
-    ):
-        return f"has {quantity(blocked.jobs)} waiting behind sequential jobs that have failed"
-    held = queue.get("held") or queue.get("available")
-    if queue["trend"] == "empty" and held and held.jobs:
-        return "has only jobs that start when a rule lets them"
-    return {
-        "empty": "has no jobs that could start",
-        "failing": "is not shrinking, because most attempts fail",
-        "unknown": "has no known rate, because only a maintenance leader measures rates",
-    }.get(queue["trend"], "has no estimate, because no recent starts are recorded yet")
-
-
 Bound = Literal["exact", "at_least", "about"]
 
 _WORDS: Final[dict[Bound, str]] = {"exact": "", "at_least": "at least ", "about": "about "}

@@ -27,6 +27,7 @@ SELECT g.current_slot AS slot, k.* FROM awa.ring g CROSS JOIN (
 -- params: after_position, upto_position, seen (null: unknown), recent
 -- Counts new jobs, and those that have just become due or been admitted by their concurrency key.
 -- Jobs that an operator moves are left out, because they say nothing about the rate to expect.
+-- So are those in a turn lane, which were counted before a rule held them.
 WITH unseen AS MATERIALIZED (
     SELECT x AS txid, x::text::bigint + %(recent)s >= pg_snapshot_xmax(s)::text::bigint AS is_recent
       FROM CAST(%(seen)s::text AS pg_snapshot) s, pg_snapshot_xip(s) x
@@ -39,7 +40,8 @@ WITH unseen AS MATERIALIZED (
     SELECT u.txid, u.txid FROM unseen u WHERE NOT u.is_recent
 )
 SELECT l.queue, sum(k.jobs)::bigint AS jobs, pg_current_snapshot()::text AS seen
-  FROM (SELECT * FROM awa.lanes WHERE lane_id = ANY (ARRAY(SELECT awa.used_lanes()))) l
+  FROM (SELECT * FROM awa.lanes WHERE lane_id = ANY (ARRAY(SELECT awa.used_lanes()))
+                                  AND copy <> awa.turn_copy()) l
  CROSS JOIN LATERAL (
        SELECT count(*) AS jobs
          FROM ((SELECT r.lane_seq, r.job_id, r.concurrency_key, r.run_at, r.ready_at

@@ -133,6 +133,7 @@ async def register(
     release: str | None = None,
     releases_turns: bool = False,
     knows_relay: bool = False,
+    max_workers: int | None = None,
 ) -> datetime:
     """Register a runtime, and return the database's time.
 
@@ -140,7 +141,7 @@ async def register(
     lists the kinds that it can run, and `on_failed` the kinds with such a hook. If it `isolates`
     the jobs that may kill it, its crash doesn't count as an attempt. If it `releases_turns`,
     sequential keys wait for its handlers to stop. Unless it `knows_relay`, producers notify even
-    under load.
+    under load. `max_workers` is the number of slots that its queues share.
     """
     db_now = await run.value(
         conn,
@@ -160,6 +161,7 @@ async def register(
             "release": release,
             "releases_turns": releases_turns,
             "knows_relay": knows_relay,
+            "max_workers": max_workers,
         },
     )
     assert isinstance(db_now, datetime)
