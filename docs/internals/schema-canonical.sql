@@ -269,6 +269,7 @@ CREATE TABLE awa.batch_operations (
     remaining_detail jsonb,
     continues uuid,
     first_operation uuid,
+    undo_until timestamp with time zone,
     CONSTRAINT batch_operations_max_jobs_check CHECK ((max_jobs > 0)),
     CONSTRAINT batch_operations_max_rows_per_second_check CHECK ((max_rows_per_second > 0)),
     CONSTRAINT batch_operations_paused_check CHECK (((state = 'paused'::text) = (paused_from IS NOT NULL))),
@@ -478,6 +479,14 @@ CREATE TABLE awa.rules (
     version text
 )
 WITH (fillfactor='50');
+CREATE TABLE awa.job_changes (
+    at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    job_id bigint NOT NULL,
+    change text NOT NULL,
+    actor text NOT NULL,
+    login text DEFAULT SESSION_USER NOT NULL,
+    set_fields text[]
+);
 CREATE TABLE awa.rule_jobs (
     rule_id uuid NOT NULL,
     job_id bigint NOT NULL,
@@ -570,6 +579,9 @@ CREATE TABLE awa.runtimes (
     abandoned_by text[],
     is_retiring boolean,
     replacement_waits text,
+    except_queues text[],
+    common_kinds text[],
+    max_workers integer,
     CONSTRAINT runtimes_state_check CHECK ((state = ANY (ARRAY['alive'::text, 'stopped'::text, 'dead'::text])))
 )
 WITH (fillfactor='70');
@@ -622,6 +634,8 @@ CREATE TABLE awa.rule_values (
     counted_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     turn_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     first_wave integer DEFAULT 5 NOT NULL,
+    is_flood boolean DEFAULT true NOT NULL,
+    first_backlog integer,
     CONSTRAINT rule_values_state_check CHECK ((state = ANY (ARRAY['noisy'::text, 'limited'::text, 'open'::text, 'recovering'::text, 'overdue'::text, 'closed'::text])))
 )
 WITH (fillfactor='30', autovacuum_vacuum_scale_factor='0', autovacuum_vacuum_threshold='1000');
@@ -684,14 +698,6 @@ CREATE TABLE awa.rule_failures (
     took_s double precision
 );
 ALTER TABLE ONLY awa.rule_failures REPLICA IDENTITY FULL;
-CREATE TABLE awa.job_changes (
-    at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    job_id bigint NOT NULL,
-    change text NOT NULL,
-    actor text NOT NULL,
-    login text DEFAULT SESSION_USER NOT NULL,
-    set_fields text[]
-);
 CREATE TABLE awa.attempts (
     lane_seq bigint NOT NULL,
     claim_no bigint NOT NULL,
@@ -1408,7 +1414,8 @@ CREATE VIEW awa.held_by_value AS
     queue,
     priority,
     run_at,
-    job_id
+    job_id,
+    kind
    FROM awa.deferred_jobs deferred
   WHERE (held_key IS NOT NULL);
 CREATE TABLE awa.http_sessions (
@@ -1836,6 +1843,14 @@ CREATE VIEW awa.lane_heads AS
            FROM awa.ready_entries r
           WHERE ((r.lane_id = l.lane_id) AND (r.claim_id IS NULL))), '9223372036854775807'::bigint) AS first_waiting
    FROM awa.lanes l;
+CREATE TABLE awa.lane_kinds (
+    lane_id integer NOT NULL,
+    read_to bigint NOT NULL,
+    kinds text[] NOT NULL,
+    seqs int8range[] NOT NULL
+)
+WITH (autovacuum_vacuum_scale_factor='0', autovacuum_vacuum_threshold='1000');
+ALTER TABLE ONLY awa.lane_kinds REPLICA IDENTITY FULL;
 CREATE VIEW awa.lane_passed AS
  SELECT lane_id,
     queue,
@@ -2700,6 +2715,7 @@ CREATE INDEX cron_jobs_stopped ON awa.cron_jobs USING btree (name) WHERE (last_e
 CREATE INDEX cron_jobs_targets ON awa.cron_jobs USING btree (((options ->> 'kind'::text)), COALESCE((options ->> 'queue'::text), 'default'::text)) WHERE ((app = ''::text) AND (paused_at IS NULL) AND (next_fire_at IS NOT NULL));
 CREATE INDEX cron_ticks_check_at_idx ON awa.cron_ticks USING btree (check_at) WHERE (check_at IS NOT NULL);
 CREATE INDEX cron_ticks_name_tick_idx ON awa.cron_ticks USING btree (name, tick) WHERE (state = 'queued'::text);
+CREATE INDEX deferred_jobs_by_state ON awa.deferred_jobs USING btree (state, queue, kind, held_by) WHERE (NULLIF(state, 'scheduled'::text) IS NOT NULL);
 CREATE INDEX deferred_jobs_failing ON awa.deferred_jobs USING btree (kind, ((errors IS NOT NULL)), attempt) WHERE (attempt >= 3);
 CREATE INDEX deferred_jobs_held ON awa.deferred_jobs USING btree (held_by, queue, priority, run_at, job_id) WHERE (held_by IS NOT NULL);
 CREATE INDEX deferred_jobs_held_by_value ON awa.deferred_jobs USING btree (NULLIF(held_by, '00000000-0000-0000-0000-000000000000'::uuid), held_key, queue, priority, run_at, job_id) WHERE (held_key IS NOT NULL);
@@ -2709,7 +2725,6 @@ CREATE INDEX deferred_jobs_queue_job_id_idx1 ON awa.deferred_jobs USING btree (q
 CREATE INDEX deferred_jobs_queue_kind_job_id_idx ON awa.deferred_jobs USING btree (queue, kind, job_id) WHERE (unknown_until = run_at);
 CREATE INDEX deferred_jobs_run_at_job_id_idx ON awa.deferred_jobs USING btree (run_at, job_id) WHERE (state = ANY (ARRAY['scheduled'::text, 'retryable'::text]));
 CREATE INDEX deferred_jobs_sequential ON awa.deferred_jobs USING btree (concurrency_key, has_turn, job_id) WHERE ((concurrency_key IS NOT NULL) AND (metadata ? '_awa_sequential'::text));
-CREATE INDEX deferred_jobs_state_queue_idx ON awa.deferred_jobs USING btree (state, queue) WHERE (NULLIF(state, 'scheduled'::text) IS NOT NULL);
 CREATE INDEX deferred_jobs_with_turn ON awa.deferred_jobs USING btree (job_id) WHERE has_turn;
 CREATE INDEX dlq_entries_by_time ON awa.dlq_entries USING btree (dlq_at);
 CREATE INDEX dlq_entries_kind_fingerprint_idx ON awa.dlq_entries USING btree (kind, fingerprint);
@@ -2720,6 +2735,7 @@ CREATE INDEX events_by_action ON awa.events USING btree (action, at) WHERE (NOT 
 CREATE INDEX events_of_values ON awa.events USING btree (subject, id) WHERE (details ? 'value'::text);
 CREATE INDEX events_without_jobs ON awa.events USING btree (at, id) WHERE (NOT starts_with(action, 'job.'::text));
 CREATE INDEX finished_jobs_by_queue ON awa.finished_jobs USING btree (queue, job_id) WHERE (queue IS NOT NULL);
+CREATE INDEX finished_jobs_cancelled_keys ON awa.finished_jobs USING btree (substr(unique_key, 3, 32)) WHERE ((state = 'cancelled'::text) AND (unique_key IS NOT NULL));
 CREATE INDEX finished_jobs_completed ON awa.finished_jobs USING btree (kept_until, finalized_at) WHERE (state = 'completed'::text);
 CREATE INDEX finished_jobs_expiring ON awa.finished_jobs USING btree (finalized_at) WHERE ((state <> 'completed'::text) AND (kept_as_letter IS NULL));
 CREATE INDEX finished_jobs_failed_at ON awa.finished_jobs USING btree (finalized_at) WHERE (state = 'failed'::text);
@@ -2730,6 +2746,7 @@ CREATE INDEX finished_jobs_queue_idx ON awa.finished_jobs USING btree (queue) WH
 CREATE INDEX http_sessions_expires_at_idx ON awa.http_sessions USING btree (expires_at);
 CREATE INDEX job_changes_at_idx ON awa.job_changes USING btree (at);
 CREATE INDEX kept_unique_keys_kept_until_idx ON awa.kept_unique_keys USING btree (kept_until);
+CREATE INDEX lane_kinds_by_lane ON awa.lane_kinds USING btree (lane_id);
 CREATE INDEX limited_claims_lane_id_claimed_at_idx ON awa.limited_claims USING btree (lane_id, claimed_at);
 CREATE INDEX older_debounced_jobs_key_idx ON awa.older_debounced_jobs USING btree (key);
 CREATE INDEX owed_follow_ups_kind_id_idx ON awa.owed_follow_ups USING btree (kind, id);
@@ -2858,7 +2875,7 @@ CREATE TRIGGER timeline AFTER INSERT ON awa.job_changes FOR EACH ROW EXECUTE FUN
 CREATE TRIGGER timeline AFTER INSERT OR DELETE OR UPDATE ON awa.queue_meta FOR EACH ROW EXECUTE FUNCTION awa.add_queue_events();
 CREATE TRIGGER timeline AFTER INSERT OR DELETE OR UPDATE OF paused_at ON awa.releases FOR EACH ROW EXECUTE FUNCTION awa.add_release_event();
 CREATE TRIGGER timeline AFTER INSERT ON awa.rule_events FOR EACH ROW EXECUTE FUNCTION awa.add_rule_event();
-CREATE TRIGGER timeline AFTER INSERT OR DELETE OR UPDATE OF state ON awa.rule_values FOR EACH ROW EXECUTE FUNCTION awa.add_value_event();
+CREATE TRIGGER timeline AFTER INSERT OR DELETE OR UPDATE OF state, is_flood ON awa.rule_values FOR EACH ROW EXECUTE FUNCTION awa.add_value_event();
 CREATE TRIGGER timeline AFTER UPDATE OF state ON awa.runtimes FOR EACH ROW WHEN (((old.state = 'alive'::text) AND (new.state = 'dead'::text))) EXECUTE FUNCTION awa.add_crash_event();
 CREATE TRIGGER wake_leader AFTER UPDATE OF released_at ON awa.batch_operation_holds FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF state, priority, not_before ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();

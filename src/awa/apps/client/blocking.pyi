@@ -323,6 +323,9 @@ class Client:
         `job.is_cancelled()`, and its result is ignored. You can also cancel a failed job that halts
         its sequential key, which lets the next job start.
 
+        If the job is cancelled already, the call raises `Conflict`. Once its transaction commits,
+        it still keeps the undo of a bulk cancellation from restarting the job.
+
         Args:
             job_id: The job, or its ID.
             reason: Why you make this change. The timeline shows this text.
@@ -376,12 +379,15 @@ class Client:
         unique_opts: UniqueOpts | None = None,
         run_at: datetime | None = None,
         reason: str | None = None,
+        connection: object = None,
     ) -> Job[Any]:
         """Cancel the job that holds a unique key, without knowing its ID.
 
         Pass either the explicit `key`, or the arguments and options with which the job was
         enqueued. A fleet finds only jobs that were enqueued without a placement `key` or
-        `database`.
+        `database`, or else those in the database of `connection`.
+
+        As with `cancel`, no undo restarts a job with this key that is cancelled already.
 
         Args:
             args: The job's arguments.
@@ -392,6 +398,8 @@ class Client:
                 uniqueness by kind and arguments.
             run_at: The job's due time, if it is unique `by_period`.
             reason: Why you make this change. The timeline shows this text.
+            connection: Cancel the job in this transaction, as with `cancel`. The connection of a
+                draft isn't used, because its role may not be allowed to cancel jobs.
 
         Returns:
             The cancelled job.
@@ -1799,7 +1807,7 @@ class Client:
         Returns:
             The preview, with the number of jobs in `total_matched`, a `sample`, a `breakdown` and
             `warnings`. `running` counts the matching jobs that have already started, which the rule
-            wouldn't interrupt.
+            wouldn't interrupt. With `per`, `groups` has the values with the most waiting jobs.
 
         Raises:
             ValidationError: If an argument is invalid.
@@ -2586,6 +2594,7 @@ class Client:
         roles: Iterable[str] | None = None,
         all_queues: bool = False,
         all_queues_slots: int | None = None,
+        except_queues: Iterable[str] | None = None,
     ) -> None:
         """Start a worker, which runs jobs in the background until `shutdown`.
 
@@ -2612,6 +2621,8 @@ class Client:
                 their own.
             all_queues_slots: The number of those slots. Defaults to 10, or to `max_workers` if
                 that is lower or no queue is named.
+            except_queues: The queues that `all_queues` leaves alone, such as those that have a
+                worker of their own. `*` matches any text. The named queues aren't affected.
 
         Raises:
             ValidationError: If a queue or role is invalid.

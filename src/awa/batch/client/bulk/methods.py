@@ -795,11 +795,10 @@ class Bulk(BulkBase[OperationResult, PreviewResult]):
 
         Args:
             filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter` or a mapping.
-            max_attempts: New maximum number of attempts. Leave it empty to keep it. Each job gets
-                at least one more attempt.
+            max_attempts: New maximum number of attempts. Each job gets at least one more attempt.
             spread_seconds: Seconds over which to distribute the jobs. Leave it empty to retry all
                 jobs at once.
-            queue: New queue. Leave it empty to keep each job's queue.
+            queue: New queue. By default, unchanged.
             priority: With `queue` or `preview`, the jobs' new priority. Otherwise, the operation's
                 own priority.
             available: Also include jobs whose retry is already due.
