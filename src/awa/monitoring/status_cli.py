@@ -27,7 +27,13 @@ _COLUMNS: Final = (
     Column("oldest", "OLDEST", right=True),
     Column("workers", "WORKERS", right=True),
 )
-_RULE_FINDING_CODES: Final = ("breaker_open", "flood", "rule_active")
+_NAMED_CODES: Final = (
+    "breaker_open",
+    "flood",
+    "rule_active",
+    "dominating_tag",
+    "dominating_context",
+)
 _EMPTY: Final = dict.fromkeys(column.key for column in _COLUMNS)
 
 
@@ -72,7 +78,7 @@ def _show(out: Output, overview: Row, rows: list[Row], *first: Column) -> None:
             name = queue["queue"] + (f" in {database}" if database else "")
             out.literally(f"{name} ({queue['available'].words()} waiting) {queues.summary(queue)}.")
     findings = overview["diagnosis"]["findings"]
-    titles = (f"{finding.title}." for finding in findings if finding.code in _RULE_FINDING_CODES)
+    titles = (f"{finding.title}." for finding in findings if finding.code in _NAMED_CODES)
     out.warn(dict.fromkeys(titles))  # each title once, in order
     # The jobs of such a kind are scheduled, so no column counts them.
     out.warn(f"{crash.title}. {crash.detail}" for crash in findings if crash.code == "kind_crashes")
