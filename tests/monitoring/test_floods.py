@@ -7,7 +7,7 @@ import pytest
 
 from awa.core.query.redaction.masking import DEFAULT_MASK, masking
 from awa.monitoring.diagnosing import flood_findings
-from awa.queues import floods
+from awa.queues import floods, read
 from tests.monitoring.findings import open_findings
 from tests.rules.kit import later, states
 
@@ -19,7 +19,8 @@ async def enqueue(world, jobs, context, **details):
 
 
 async def found(world):
-    return [(flood["per"], flood["subject"]) for flood in await floods(world.conn, "email")]
+    flooding = await floods(world.conn, "email", await read.detail(world.conn, "email"))
+    return [(flood["per"], flood["subject"]) for flood in flooding]
 
 
 @pytest.mark.parametrize(
@@ -77,3 +78,11 @@ async def test_context_value_repeats_no_hidden_argument(world):
     await enqueue(world, 2, {"tenant": "ada"})
     with masking(DEFAULT_MASK, searchable=True):
         assert await found(world) == [("context:tenant", "context value tenant=•••")]
+
+
+async def test_flood_that_a_rule_holds_is_in_nobodys_way(world, client):
+    for name, jobs in ("acme", 400), ("ada", 75), ("bob", 75):
+        await enqueue(world, jobs, {"tenant": name})
+    assert await found(world) == [("context:tenant", "context value tenant=acme")]
+    await client.create_rule("hold", None, "context:tenant=acme")
+    assert await found(world) == []

@@ -5,7 +5,6 @@ from typing import TYPE_CHECKING
 from awa.core import lazy
 
 __all__ = [
-    "FLOOD_MIN_JOBS",
     "STOPPING",
     "Backlog",
     "Outlook",
@@ -14,6 +13,7 @@ __all__ = [
     "about_obstacle",
     "backlog_query",
     "floods",
+    "in_line",
     "needs_slots",
     "outlooks",
     "status",
@@ -23,8 +23,8 @@ __all__ = [
 
 if TYPE_CHECKING:
     from awa.queues.backlog import Backlog, backlog_query, whole_backlog
-    from awa.queues.composition import FLOOD_MIN_JOBS, floods
-    from awa.queues.outlook import STOPPING, Outlook, Place, needs_slots, outlooks
+    from awa.queues.composition import floods
+    from awa.queues.outlook import STOPPING, Outlook, Place, in_line, needs_slots, outlooks
     from awa.queues.outlook_words import about_obstacle, summary
     from awa.queues.read import QueueStatus, status
 else:
@@ -32,8 +32,15 @@ else:
         globals(),
         {
             "awa.queues.backlog": ["Backlog", "backlog_query", "whole_backlog"],
-            "awa.queues.composition": ["FLOOD_MIN_JOBS", "floods"],
-            "awa.queues.outlook": ["STOPPING", "Outlook", "Place", "needs_slots", "outlooks"],
+            "awa.queues.composition": ["floods"],
+            "awa.queues.outlook": [
+                "STOPPING",
+                "Outlook",
+                "Place",
+                "in_line",
+                "needs_slots",
+                "outlooks",
+            ],
             "awa.queues.outlook_words": ["about_obstacle", "summary"],
             "awa.queues.read": ["QueueStatus", "status"],
         },

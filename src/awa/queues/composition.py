@@ -17,6 +17,7 @@ from awa.core.query.rule_values import (
     value_label,
 )
 from awa.core.settings import Settings
+from awa.queues.outlook import Outlook, in_line
 
 SAMPLE_JOBS: Final = 2_000
 ARRIVALS_WINDOW_S: Final = 300.0
@@ -55,7 +56,7 @@ class Composition(TypedDict):
     floods: list[Flood]
 
 
-async def composition(conn: Connection, queue: str) -> Composition:
+async def composition(conn: Connection, queue: str, outlook: Outlook) -> Composition:
     """Return who fills a queue. Raises TooSlow."""
     params = {
         "queue": queue,
@@ -67,7 +68,7 @@ async def composition(conn: Connection, queue: str) -> Composition:
         rows = await run.rows(conn, "queues/composition", params)
         tags = [row for row in rows if row["by"] == "tag"]
         secrets = await copies.secrets_of(conn, (row["job_id"] for row in tags))
-        flooding = await floods(conn, queue)
+        flooding = await floods(conn, queue, outlook)
     for row in tags:
         row["name"] = secrets.hide(row["job_id"], row["name"])
     parts = {
@@ -84,17 +85,19 @@ async def composition(conn: Connection, queue: str) -> Composition:
     return {"parts": parts, "floods": flooding}
 
 
-async def floods(conn: Connection, queue: str) -> list[Flood]:
+async def floods(conn: Connection, queue: str, outlook: Outlook) -> list[Flood]:
     """Return the tag and the context value that dominate a backlog, if other tenants have jobs.
 
-    A tenant that both identify is returned once.
+    A tenant that both identify is returned once, and not at all if other jobs pass its jobs.
     """
+    if "fair" in outlook["passed"] or in_line(outlook) < FLOOD_MIN_JOBS:
+        return []
     params = {
         "queue": queue,
         "sample": SAMPLE_JOBS,
         "share": FLOOD_SHARE,
         "depth": CONTEXT_MAX_LEVELS,
-        "min_jobs": FLOOD_MIN_JOBS,
+        "in_line": in_line(outlook),
     }
     rows = await run.rows(conn, "queues/dominating_values", params)
     rows = [row for row in rows if _can_name_tenant(row["per"])]

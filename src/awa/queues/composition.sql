@@ -39,7 +39,7 @@ SELECT part, by, name, least(share, 1) AS share, job_id
 -- or wait for a key are left out, because no other job waits behind them.
 -- index: the indexes of awa.job_sample; ready_entries (lane_id, lane_seq)
 -- bound: `sample` rows of the backlog, and of each lane; `depth` levels of each context
--- params: queue, sample, share, depth, min_jobs (of the backlog)
+-- params: queue, sample, share, depth, in_line (the jobs that wait for nothing but a slot)
 WITH RECURSIVE jobs AS MATERIALIZED (
     SELECT j.id, j.tags, j.weight,
            (SELECT e.metadata -> '_awa_context' FROM awa.lane_rows e
@@ -70,5 +70,6 @@ SELECT v.per, v.value, least(v.jobs / backlog.jobs, 1)::float8 AS share, v.job_i
           FROM named n WHERE n.per IS NOT NULL AND n.value IS NOT NULL GROUP BY 1, 2) v,
        (SELECT sum(j.weight) AS jobs FROM jobs j) backlog
  WHERE v.jobs >= %(share)s * backlog.jobs AND v.siblings > 1
-   AND round(backlog.jobs) >= %(min_jobs)s
+   -- Otherwise the value may be that of jobs which a rule holds, but hasn't set aside yet.
+   AND %(in_line)s::bigint > (1 - %(share)s::float8) * backlog.jobs
  ORDER BY round((v.jobs / backlog.jobs)::numeric, 6) DESC, v.siblings, v.per, v.value

@@ -133,6 +133,12 @@ def needs_slots(outlook: Outlook) -> bool:
     return outlook["runnable"].jobs > outlook["passed"].get("concurrency_key", ZERO).jobs
 
 
+def in_line(outlook: Outlook) -> int:
+    """Return the number of jobs that later jobs of their priority have to wait for."""
+    aside = (jobs for reason, jobs in outlook["passed"].items() if reason not in _NOT_STARTING)
+    return outlook["runnable"].jobs - total(aside).jobs
+
+
 async def _read(
     conn: Connection, backlogs: Mapping[str, Backlog], job_id: int | None = None
 ) -> dict[str, Any]:

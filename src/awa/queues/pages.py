@@ -114,7 +114,7 @@ async def queue_page(request: Request, name: str) -> Response:
     async with reading(request) as conn:
         queue = await read.detail(conn, name)
         in_force = await rules.in_force(conn, queue=name)
-        shares = await composition(conn, name)
+        shares = await composition(conn, name, queue)
         breaker_fits = await rules.breaker_fits(conn, name)
         taken_jobs = await service.taken_jobs(conn, queue)
     history = await history_card(request, timeline.marks, queue=name)

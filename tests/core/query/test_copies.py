@@ -8,6 +8,7 @@ import awa
 from awa.core.query.redaction import copies
 from awa.core.query.redaction.masking import DEFAULT_MASK, masking
 from awa.queues import composition
+from awa.queues import read as queue_reading
 from tests.batch.kit import claim_jobs, new_runner, operate
 from tests.concurrency.markers.readers import caller
 from tests.jobs.causes.scene import attempt, invoice, is_of, new_job
@@ -77,7 +78,9 @@ async def test_common_tags_of_a_queue_hide_copies(jobs, read, client, conn, monk
     assert "account:•••" in await read("/queues/default")
     await client.insert({}, **WHERE, tags=["account:ada"])
     with masking(DEFAULT_MASK, searchable=False):
-        (flood,) = await composition.floods(conn, "default")
+        (flood,) = await composition.floods(
+            conn, "default", await queue_reading.detail(conn, "default")
+        )
     assert flood["subject"] == "tag account:•••"
 
 

@@ -1,7 +1,7 @@
 """Findings about a tenant whose jobs flood a queue."""
 
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import Final
 
 from awa import queues
 from awa.core.db.run import Connection, Row
@@ -15,23 +15,18 @@ SAMPLED_MAX_QUEUES: Final = 3
 CODES: Final = {"tag": "dominating_tag", "context": "dominating_context"}
 
 
-async def dominating_tags(
-    conn: Connection, facts: Mapping[str, Any], backlogs: Mapping[str, queues.Backlog]
-) -> list[Row]:
+async def dominating_tags(conn: Connection, outlooks: Mapping[str, queues.Outlook]) -> list[Row]:
     """Return the tags and context values behind which the jobs of other tenants wait."""
-    flooded = [
+    delayed = [
         name
-        for name, backlog in sorted(backlogs.items(), key=lambda item: -item[1].total.jobs)
-        if backlog.total.jobs - backlog.held.jobs - backlog.parked.jobs - backlog.turns
-        >= queues.FLOOD_MIN_JOBS
-        and backlog.age_s(facts["now"]) > FLOOD_WAIT_S
-        and name in facts["runtimes"]["served"]
-        and name not in facts["paused"]
+        for name, outlook in outlooks.items()
+        if outlook["runnable_age_s"] > FLOOD_WAIT_S and outlook["obstacle"] not in queues.STOPPING
     ]
+    delayed.sort(key=lambda name: -queues.in_line(outlooks[name]))
     return [
-        {**flood, "queue": queue, "age_s": backlogs[queue].age_s(facts["now"])}
-        for queue in flooded[:SAMPLED_MAX_QUEUES]
-        for flood in await queues.floods(conn, queue)
+        {**flood, "queue": name, "age_s": outlooks[name]["runnable_age_s"]}
+        for name in delayed[:SAMPLED_MAX_QUEUES]
+        for flood in await queues.floods(conn, name, outlooks[name])
     ]
 
 

@@ -6,7 +6,7 @@ from datetime import datetime
 from functools import partial
 from typing import Any, Final
 
-from awa import queues
+from awa import batch, queues
 from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
@@ -134,10 +134,11 @@ def _after_a_deploy(waited_s: float) -> Severity:
 async def sample_backlogs(conn: Connection, facts: Mapping[str, Any], backlogs: Backlogs) -> Row:
     """Return the facts that require reading the jobs of delayed queues and of rules."""
     waiting = {name: backlog for name, backlog in backlogs.items() if backlog.total.jobs}
+    outlooks = await queues.outlooks(conn, waiting)
     return {
-        "outlooks": await queues.outlooks(conn, waiting),
+        "outlooks": outlooks,
         "rule_values": await described_states(conn, facts["rule_values"]),
-        "tags": await flood_findings.dominating_tags(conn, facts, backlogs),
+        "tags": await flood_findings.dominating_tags(conn, outlooks),
         "returned": await _returned_in_backlogs(conn, facts["now"], backlogs),
     }
 
@@ -175,7 +176,7 @@ def about_unknown_kinds(returned: list[Row], now: datetime) -> Iterator[Finding]
         if waiting := [row for row in rows if row.get("argument")]:
             yield _unknown_argument(kind, waiting, now)
         elif unknown := [row for row in rows if not row["knowing"]]:
-            search = _waiting_in(kind, unknown)
+            job_filter = _waiting_in(kind, unknown)
             yield Finding(
                 "unknown_kind",
                 _after_a_deploy(max((now - row["since"]).total_seconds() for row in unknown)),
@@ -183,8 +184,8 @@ def about_unknown_kinds(returned: list[Row], now: datetime) -> Iterator[Finding]
                 f"Waiting jobs: {_returned(unknown, now)}.",
                 "Start a worker of the version that has the task. If the task was renamed, give "
                 "the jobs its new name. The jobs wait and lose no attempts.",
-                str(Command.of("bulk", "set-kind", search, "--to", "NEW_KIND")),
-                search=search,
+                str(batch.bulk_command("set-kind", job_filter, "--to", "NEW_KIND")),
+                search=write(job_filter),
                 page="kinds",
                 subject=kind,
                 kind=kind,
@@ -206,7 +207,7 @@ def about_unknown_kinds(returned: list[Row], now: datetime) -> Iterator[Finding]
 def _unknown_argument(kind: str, rows: list[Row], now: datetime) -> Finding:
     argument = rows[0]["argument"]
     rows = [row for row in rows if row["argument"] == argument]
-    edit = Command.of("bulk", "edit-args", _waiting_in(kind, rows))
+    edit = batch.bulk_command("edit-args", _waiting_in(kind, rows))
     return Finding(
         "unknown_kind",
         _after_a_deploy(max((now - row["since"]).total_seconds() for row in rows)),
@@ -222,10 +223,11 @@ def _unknown_argument(kind: str, rows: list[Row], now: datetime) -> Finding:
     )
 
 
-def _waiting_in(kind: str, rows: list[Row]) -> str:
-    """Return the search for the waiting jobs of a kind. Workers of other queues may know it."""
+def _waiting_in(kind: str, rows: list[Row]) -> Row:
+    """Return the filter for the waiting jobs of a kind. Workers of other queues may know it."""
     names = sorted({row["queue"] for row in rows})
-    return write({"kind": kind, "queues": names, "states": ["available", "scheduled", "retryable"]})
+    place = {"queue": names[0]} if len(names) == 1 else {"queues": names}
+    return {"kind": kind, **place, "states": ["available", "retryable", "scheduled"]}
 
 
 def _returned(returned: list[Row], now: datetime) -> str:
