@@ -94,9 +94,11 @@ async def test_report_offers_only_the_jobs_that_were_taken_from_its_search(
     assert await taken.of(conn, cancel) == []
 
 
-@pytest.mark.parametrize("field", TAKERS)
+@pytest.mark.parametrize(
+    ("field", "is_paused"), [*((field, False) for field in TAKERS), ("queue", True)]
+)
 async def test_advice_of_a_preview_spares_the_jobs_that_its_search_excludes(
-    conn, runner, follow, field
+    conn, runner, follow, field, is_paused
 ):
     meant = await add_tenants(conn)
     kind, spec = TAKERS[field]
@@ -107,6 +109,8 @@ async def test_advice_of_a_preview_spares_the_jobs_that_its_search_excludes(
     other = await submit(conn, kind, shared, spec, max_rows_per_second=20)
     while (await now(conn, other))["processed"] < len(meant):
         await runner.step()
+    if is_paused:
+        await control.pause(conn, other["id"])
     warnings = (await preview(conn, "cancel", filter_of(SEARCH), {}))["warnings"]
     await control.cancel(conn, other["id"])
     await run_to_end(runner)

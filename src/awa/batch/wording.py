@@ -27,7 +27,7 @@ _REASONS: Final = {
     "finished": "already finished",
     "cancelled": "already cancelled",
     "cancelled_since": "cancelled after the retry was requested",
-    "cancelled_again": "cancelled again by a call of its own",
+    "cancelled_again": "cancelled again individually",
     "not_found": "deleted",
     "noop": "needed no change",
     "filter_drift": "no longer matched the filter",

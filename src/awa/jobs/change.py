@@ -45,7 +45,7 @@ from awa.jobs.any_connection import naming_missing_role, read_job
 
 _NOT_OPTIONS: Final = ("args", "task_options")
 _CANCELLED: Final = RecordedChange("cancelled")
-_STAYS_CANCELLED: Final = "the call counts all the same, so no undo will restart the job"
+_STAYS_CANCELLED: Final = "if the call's transaction commits, no undo will restart the job"
 
 
 async def enqueue(

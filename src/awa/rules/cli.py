@@ -358,7 +358,7 @@ def _show_preview(out: Output, preview: service.RulePreview, expiry: str) -> Non
     if out.as_json:
         out.json(preview)
         return
-    if preview["running"]:
+    if preview["running"] and DEFINITIONS[preview["action"]].stops_all:
         out.say(f"Running jobs continue: {preview['running']:,}. To cancel them afterwards:")
         running = preview["filter"] | {"state": "running"}
         out.suggest("  ", bulk_command("cancel", running, "--running"))

@@ -261,6 +261,7 @@ async def _form_page(
         preview=preview,
         outline=preview and preview_outline(preview),
         groups=preview and labelled(preview["spec"].get("per", ""), preview["groups"]),
+        stops_all=preview and DEFINITIONS[preview["action"]].stops_all,
         is_slow=is_slow,
         frozen=form.rule and search_text.write(form.rule.filter),
         entered={"reason": "", "expires_at": "24h" if form.rule and form.rule.lifetime else NEVER}

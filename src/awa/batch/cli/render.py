@@ -38,6 +38,7 @@ from awa.core.json import to_text
 from awa.core.query.listed import with_named_ids
 from awa.core.query.searching import search_text
 from awa.core.units.formatting import quantity, with_login
+from awa.core.warning_codes import Code, having
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import (
     Column,
@@ -237,12 +238,14 @@ def _command(follow_up: FollowUp) -> Command:
 
 async def show_undo(session: Session, row: Operation) -> None:
     """Show the command that undoes an operation, and until when that is possible."""
-    if row["undo_of"] or why_not_undoable(row, row.get("undos", ())):
+    undos = row.get("undos", ())
+    if row["undo_of"] or why_not_undoable(row, undos):
         return
     offer = (await session.call(chains.of, row)).undo_offer(row["id"])
     period = await session.call(undo_period.in_words, row)
     when = f" ({period})" if period else ""
-    session.out.suggest(f"To {offer.purpose}{when}: ", offer.command())
+    purpose = "try again for the jobs that no undo has restored" if undos else offer.purpose
+    session.out.suggest(f"To {purpose}{when}: ", offer.command())
 
 
 async def show_remaining(session: Session, row: Operation) -> None:
@@ -289,11 +292,12 @@ async def read_fates(session: Session, row: Operation) -> Since | None:
 def _missed(row: Operation, missed: Sequence[str]) -> list[RenderableType]:
     if not missed:
         return []
-    return [
-        Text(f"{unmatched_values.TITLE}:", "bold yellow"),
-        *(Text(f"  {sentence}", "yellow") for sentence in missed),
-        Text(f"  To print the values without a job to change: awa bulk unmatched {row['id']}"),
-    ]
+    lines: list[RenderableType] = [Text(f"{unmatched_values.TITLE}:", "bold yellow")]
+    lines += [Text(f"  {sentence}", "yellow") for sentence in missed]
+    if having(missed, Code.UNMATCHED_VALUES):
+        command = Command.of("bulk", "unmatched", row["id"])
+        lines.append(Text(f"  To print the values without a job to change: {command}"))
+    return lines
 
 
 def _fates(fates: Since | None) -> list[RenderableType]:

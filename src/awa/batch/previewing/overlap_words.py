@@ -53,6 +53,13 @@ class Overlap:
         return takes_jobs and (not self.goes_first or self._has_two_readings)
 
     @property
+    def may_have_lost_jobs(self) -> bool:
+        """True for a cancellation whose jobs the other operation may have taken already."""
+        has_begun = self.other.operation.processed > 0
+        can_take = self.other.footprint.can_take_from(self.own)
+        return isinstance(self.spec, Cancel) and has_begun and can_take
+
+    @property
     def is_overwritten(self) -> bool:
         """True if the other operation replaces a value that this one has set before it."""
         other = self.other

@@ -106,18 +106,21 @@ async def _about(
             and overlap.other.footprint.revives_jobs
             and await left_out.are_awaited_by(other)
         )
-        takes = search is not None and may_take and await selected.are_taken_by(other, search)
+        would_take = (
+            search is not None
+            and (may_take or overlap.may_have_lost_jobs)
+            and await selected.are_taken_by(other, search)
+        )
+        takes = may_take and would_take
         shares = (
             restarts or takes or await selected.are_awaited_by(other, with_skipped=overlap.waits)
         )
     except TooSlow:
         return [overlap.about_taken_jobs() if may_take else overlap.about_timeout()]
-    texts = []
-    if search is not None and takes:
-        texts.append(overlap.about_taken_jobs())
-        if isinstance(overlap.spec, Cancel) and other.processed:
-            taken_jobs = await _search_for_taken(conn, overlap, search, selected)
-            texts.append(overlap.about_jobs_taken_earlier(taken_jobs))
+    texts = [overlap.about_taken_jobs()] if takes else []
+    if search is not None and would_take and overlap.may_have_lost_jobs:
+        taken_jobs = await _search_for_taken(conn, overlap, search, selected)
+        texts.append(overlap.about_jobs_taken_earlier(taken_jobs))
     if has_hidden_search(other):
         if shares and not takes and (restarts or overlap.waits or overlap.is_overwritten):
             texts.append(overlap.about_hidden_search())

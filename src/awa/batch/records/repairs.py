@@ -23,10 +23,10 @@ from awa.toolkit.fleet import Target, each
 
 def unretried_fate(operation: Operation) -> str:
     """Return what people are told about its failed jobs whose last error is older than it."""
-    return "not retried yet" if _is_repair(operation) else "failed"
+    return "not retried yet" if is_repair(operation) else "failed"
 
 
-def _is_repair(operation: Operation) -> bool:
+def is_repair(operation: Operation) -> bool:
     """Return whether an operation edits jobs in a way that leaves failed ones failed."""
     kind = KINDS.get(operation["op_kind"], Kind)
     return issubclass(kind, EditingKind) and JobState.FAILED in kind.eligible
@@ -34,7 +34,7 @@ def _is_repair(operation: Operation) -> bool:
 
 async def to_retry(target: Target, operation: Operation) -> Unfinished | None:
     """Return the retry of the jobs that an ended repair has changed, and that haven't run since."""
-    has_repaired = _is_repair(operation) and operation["finalized_at"] and operation["processed"]
+    has_repaired = is_repair(operation) and operation["finalized_at"] and operation["processed"]
     restored = sum(undo["processed"] for undo in operation.get("undos", ()))
     if not has_repaired or operation["purge_began_at"] or restored >= operation["processed"]:
         return None

@@ -5,6 +5,7 @@ from datetime import UTC, datetime, timedelta
 from awa.batch.kinds import KINDS, Kind
 from awa.batch.records.parts import parts_of
 from awa.batch.records.read import jobs_kept_s
+from awa.batch.records.repairs import is_repair
 from awa.batch.rows import Operation
 from awa.core.db import run
 from awa.core.db.run import Connection
@@ -28,6 +29,8 @@ async def in_words(target: Target, operation: Operation) -> str | None:
     moment = with_zone(until.astimezone(UTC), "%Y-%m-%d %H:%M")
     if until >= kept_until:
         text = f"until {moment}"
+        if is_repair(operation):
+            text += ", but failed jobs may be deleted earlier"
     elif until > datetime.now(UTC):
         text = f"until {moment}, when its jobs are deleted"
     else:

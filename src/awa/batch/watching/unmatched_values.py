@@ -10,6 +10,7 @@ from awa.batch.rows import Operation
 from awa.core.errors import Conflict, Forbidden
 from awa.core.query.filter import JobFilter
 from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, coded
 from awa.toolkit.fleet import Target
 
 TITLE: Final = "Not all requested jobs were changed"
@@ -24,9 +25,10 @@ async def sentences(target: Target, operation: Operation) -> list[str]:
     if not has_list or is_later_step or operation["state"] not in FINAL_OPERATION_STATES:
         return []
     try:
-        missed = lists.summary(JobFilter(), await service.unmatched(target, operation["id"]))
+        report = await service.unmatched(target, operation["id"])
     except (Conflict, Forbidden):  # it ended before its scan, or the values are erased or hidden
         return []
+    missed = coded(Code.UNMATCHED_VALUES, lists.summary(JobFilter(), report))
     if unchanged := (operation["total_matched"] or 0) - operation["processed"]:
         verb = "was" if unchanged == 1 else "were"
         missed.append(f"{quantity(unchanged)} {verb} found, but not changed.")

@@ -159,6 +159,8 @@ class Action:
     """For a kind, the SQL call that changes the locked `$jobs` according to the jsonb `$spec`."""
     is_done: str | None = None
     """The SQL condition for a job `j` that needs no change. It must be true after the change."""
+    stops_all: bool = False
+    """True if none of the jobs is meant to run, so that a preview offers to cancel running ones."""
     is_watched: bool = False
     """True if the rule applies only to the values that the leader puts into `awa.rule_values`."""
     needs: tuple[str, ...] = ()
@@ -191,6 +193,7 @@ _HAS_PRIORITY: Final = "j.priority = ($spec ->> 'priority')::smallint"
 _ACTIONS: Final = (
     Action(
         spec=Hold,
+        stops_all=True,
         example="{}",
         command_help="Keep matching jobs from starting. They run when the rule ends.",
         rank=2,
@@ -258,6 +261,7 @@ _ACTIONS: Final = (
     ),
     Action(
         spec=KINDS["cancel"],
+        stops_all=True,
         example='{}, with an optional "reason"',
         command_help="Cancel matching jobs before they start. To stop a rule, use `awa rule end`.",
         rank=1,
