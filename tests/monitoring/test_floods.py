@@ -86,3 +86,11 @@ async def test_flood_that_a_rule_holds_is_in_nobodys_way(world, client):
     assert await found(world) == [("context:tenant", "context value tenant=acme")]
     await client.create_rule("hold", None, "context:tenant=acme")
     assert await found(world) == []
+
+
+async def test_only_tenant_that_a_hold_has_left_is_no_flood(world, client):
+    for name, jobs in ("acme", 400), ("globex", 150):
+        await enqueue(world, jobs, {"tenant": name})
+    await client.create_rule("hold", None, "context:tenant=acme")
+    await world.conn.execute("SELECT awa.sweep_lane(awa.lane_for('email', 2), 1, 1000)")
+    assert await found(world) == []

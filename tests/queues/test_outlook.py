@@ -93,6 +93,10 @@ class Situation:
     knows_bulk: bool = True
     first_queue: str = "mail"
     per_s: float = STARTS_PER_S  # 0 if there is no basis for an estimate
+    delay: int = 0  # the starts of the past that a limit still counts
+
+    def wait_s(self, more_jobs: int = 0) -> float:
+        return (self.ahead + self.delay + more_jobs) / self.per_s
 
 
 async def reach_limit(stage: Stage) -> None:
@@ -156,6 +160,7 @@ SITUATIONS = RULES | {
         obstacle="rate",
         lift=lambda stage: stage.client.set_queue_limits("mail", rate_limit=None),
         per_s=1 / 600,
+        delay=1,
     ),
     "unknown kind": Situation(passed="unknown_kind", knows_bulk=False),
     "unknown kind among all queues": Situation(
@@ -256,10 +261,11 @@ async def check_data(
         await mail_in("/api/queues", "items"),
         await mail_in("/api/stats", "backlog"),
     ]
+    times = {name for name, value in queues[0].items() if name.endswith("_in_s") and value}
     fields = outlook.Outlook.__annotations__.keys() - {"runnable_age_s", "passed_kinds"}
     queue, *others = [{name: plain(row[name]) for name in fields} for row in queues]
     for other in others:
-        assert other == queue
+        assert other == queue | {name: pytest.approx(queue[name], rel=0.01) for name in times}
     has_left = is_swept and situation.passed == "leaving"
     assert list(queue["passed"]) == (
         [situation.passed] if situation.passed and not has_left else []
@@ -268,7 +274,7 @@ async def check_data(
     assert queue["free_slots"] == 0
     assert (wait["ahead"]["jobs"], queue["ahead"]) == (situation.ahead, situation.ahead + 1)
     if situation.per_s:
-        assert wait["starts_in_s"] == pytest.approx(situation.ahead / situation.per_s)
+        assert wait["starts_in_s"] == pytest.approx(situation.wait_s(), rel=0.01)
     else:
         assert {wait["starts_in_s"], queue["starts_in_s"], queue["empty_in_s"]} == {None}
 
@@ -283,8 +289,8 @@ async def check_sentences(situation: Situation, run: Any, console: Visitor, job_
     stats = await command("queue", "stats", "mail")
     assert job_page.says(f"{situation.ahead} jobs ahead")
     if situation.per_s:
-        of_job = f"starts in {roughly(situation.ahead / situation.per_s)}"
-        of_new_job = f"starts in {roughly((situation.ahead + 1) / situation.per_s)}"
+        of_job = f"starts in {roughly(situation.wait_s())}"
+        of_new_job = f"starts in {roughly(situation.wait_s(1))}"
         assert job_page.says(of_job)
         assert f"Jobs ahead of it: {situation.ahead}. At the current rate, it {of_job}" in job_show
         assert queue_page.says(of_new_job)

@@ -127,7 +127,7 @@ FRESH = statistics.Freshness(1.0, 60.0)
 def test_time_until_a_queue_is_empty_is_known_only_if_its_backlog_shrinks(
     waiting: int, noted: dict[str, Any], fresh: statistics.Freshness, empty_in_s: float, trend: str
 ) -> None:
-    shown = rates.flow(waiting, noted, fresh)
+    shown = rates.flow(waiting, noted, fresh, noted.get("started", 0) / 60)
     assert (shown["empty_in_s"], shown["trend"]) == (empty_in_s, trend)
     assert (shown["rate_in_per_s"] is None) == (trend == "unknown")
 

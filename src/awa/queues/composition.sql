@@ -48,9 +48,11 @@ WITH RECURSIVE jobs AS MATERIALIZED (
      WHERE j.lane_id IS NOT NULL
     UNION ALL
     SELECT NULL, r.tags, 0, r.metadata -> '_awa_context' FROM awa.lanes l CROSS JOIN LATERAL (
-           SELECT e.tags, e.metadata FROM awa.lane_rows e WHERE e.lane_id = l.lane_id
+           SELECT e.lane_seq, e.tags, e.metadata FROM awa.lane_rows e WHERE e.lane_id = l.lane_id
             ORDER BY e.lane_seq DESC LIMIT %(sample)s) r
      WHERE l.queue = %(queue)s
+       -- Nobody waits behind the flood with a job that a rule has set aside.
+       AND (r.lane_seq <@ awa.dead_between(l.lane_id, r.lane_seq, r.lane_seq)) IS NOT TRUE
 ), parts AS (
     SELECT max(j.id) AS id, sum(j.weight) AS weight, NULL AS path, j.context AS part, 0 AS depth
       FROM jobs j GROUP BY j.context

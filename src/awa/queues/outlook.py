@@ -1,7 +1,7 @@
 """When the jobs of a queue will start. The console, the commands and the doctor all show this.
 
 `outlooks` reads who serves each queue, and sorts its available jobs into those that wait in line
-for a slot and those that others pass. Estimates divide the line by the starts of the last minute.
+for a slot and those that others pass. Estimates divide the line by the rate of recent starts.
 """
 
 from collections import Counter, defaultdict
@@ -19,7 +19,7 @@ from awa.core.engine.working import runtimes
 from awa.core.query.finding import sample
 from awa.core.units.formatting import ZERO, Bound, Count, total
 from awa.queues.backlog import Backlog, earliest
-from awa.queues.rates import Flow, flow, within_limit
+from awa.queues.rates import Flow, expected_starts, flow, wait_for_rate_s
 from awa.queues.slots import Slots, SlotUse
 
 # The share of each claim that awa.claim gives to lanes raised by ageing.
@@ -124,8 +124,9 @@ async def of_job(
             reason=reason, ahead=None, starts_in_s=None, overtakes=False, is_overtaken=False
         )
     before = [g for g in groups if g.is_before or g.priority != job.priority]
-    aged = facts["controls"][queue]["aged"]
-    return outlook, _place(job.priority, before, aged, outlook["expected_per_s"])
+    return outlook, _place(
+        job.priority, before, facts["controls"][queue], outlook["expected_per_s"]
+    )
 
 
 def needs_slots(outlook: Outlook) -> bool:
@@ -146,6 +147,7 @@ async def _read(
     kinds = list({(name, lane["kind"]) for name in names for lane in backlogs[name].lanes})
     pairs = {"kind_queues": [name for name, _ in kinds], "kinds": [kind for _, kind in kinds]}
     running = {"runtimes": None, "looked_max": runtimes.HELD_SCAN_MAX_ROWS}
+    recent = {"queues": names, "since_s": statistics.NOW_S}
     queries: dict[str, Query[Any]] = {
         "now": clock_query(),
         "controls": Query("queues/controls", {"queues": names}, _by_queue),
@@ -154,6 +156,7 @@ async def _read(
         "workers": Query("queues/worker_slots", {}, list),
         "running": Query("engine/held", running, list),
         "rates": statistics.sums("queue", None, statistics.NOW_S),
+        "recent": Query("queues/recent_activity", recent, _lists_by_queue),
         "fresh": statistics.freshness(),
     }
     facts = await run_queries(conn, queries)
@@ -164,6 +167,13 @@ async def _read(
 
 def _by_queue(rows: list[Row]) -> dict[str, Row]:
     return {row["queue"]: row for row in rows}
+
+
+def _lists_by_queue(rows: list[Row]) -> dict[str, list[Row]]:
+    lists = defaultdict(list)
+    for row in rows:
+        lists[row["queue"]].append(row)
+    return lists
 
 
 async def _samples(
@@ -180,11 +190,8 @@ async def _samples(
         "sample": RULED_SAMPLE_JOBS if ruled else sample.SAMPLE_JOBS,
         "job": job_id,
     }
-    samples = defaultdict(list)
-    if params["queues"]:
-        for row in await run.rows(conn, "queues/lane_sample", params):
-            samples[row["queue"]].append(row)
-    return samples
+    rows = await run.rows(conn, "queues/lane_sample", params) if params["queues"] else []
+    return _lists_by_queue(rows)
 
 
 def _groups(name: str, backlog: Backlog, facts: Mapping[str, Any]) -> list[_Group]:
@@ -224,10 +231,10 @@ def _outlook(name: str, backlog: Backlog, facts: Mapping[str, Any]) -> Outlook:
     servers = facts["servers"].get(name, {})
     slots: Slots = facts["slots"].of(name, servers.get("naming", ()), servers.get("taking", ()))
     passed = _passed(backlog, groups)
-    in_line = [group for group in groups if group.reason is None]
+    line = [group for group in groups if group.reason is None]
     runnable = total(
         [
-            *(group.jobs for group in in_line),
+            *(group.jobs for group in line),
             *(jobs for reason, jobs in passed.items() if reason not in _NOT_STARTING),
         ]
     )
@@ -238,13 +245,17 @@ def _outlook(name: str, backlog: Backlog, facts: Mapping[str, Any]) -> Outlook:
     obstacle = _obstacle(
         name, slots, passed, facts, has_runnable=runnable.jobs > 0, is_stuck=is_stuck
     )
-    rates = flow(runnable.jobs, facts["rates"].get(name), facts["fresh"], controls)
-    expected_per_s = within_limit(rates["started_per_s"] or 0.0, controls)
+    expected_per_s = expected_starts(
+        facts["recent"][name], slots["slots"], controls, facts["fresh"]
+    )
+    limited_s = [row["limited_s"] or 0.0 for row in facts["samples"][name]]
+    least_s = max([wait_for_rate_s(runnable.jobs - 1, controls), *limited_s])
+    rates = flow(runnable.jobs, facts["rates"].get(name), facts["fresh"], expected_per_s, least_s)
     if is_stuck or obstacle in STOPPING:
         expected_per_s = 0.0
         if runnable.jobs:
             rates["empty_in_s"] = rates["worked_off_in_s"] = None
-    new_job = _place(PRIORITY_DEFAULT, in_line, controls["aged"], expected_per_s)
+    new_job = _place(PRIORITY_DEFAULT, line, controls, expected_per_s)
     return {
         **slots,
         **rates,
@@ -330,22 +341,24 @@ def _obstacle(
     return "busy" if is_stuck else None
 
 
-def _place(priority: int, others: Iterable[_Group], aged: list[int], per_s: float) -> Place:
+def _place(priority: int, others: Iterable[_Group], controls: Row, per_s: float) -> Place:
     """Return the place of a job behind those of the others that have its priority."""
-    in_line = [group for group in others if group.reason is None]
-    ahead = total(group.jobs for group in in_line if group.priority <= priority)
+    aged = controls["aged"]
+    line = [group for group in others if group.reason is None]
+    ahead = total(group.jobs for group in line if group.priority <= priority)
     # Lanes that ageing has raised get a share of each claim.
     if priority in aged:
-        peers = sum(group.jobs.jobs for group in in_line if group.priority == priority)
+        peers = sum(group.jobs.jobs for group in line if group.priority == priority)
         starts = min(ahead.jobs, peers / AGED_SHARE)
     else:
-        raised = sum(g.jobs.jobs for g in in_line if g.priority > priority and g.priority in aged)
+        raised = sum(g.jobs.jobs for g in line if g.priority > priority and g.priority in aged)
         starts = min(ahead.jobs + raised, ahead.jobs / (1 - AGED_SHARE))
     overtakes = bool(per_s) and starts < ahead.jobs
+    least_s = wait_for_rate_s(round(starts), controls)
     return Place(
         reason=None,
         ahead=Count(round(starts), "about") if overtakes else ahead,
-        starts_in_s=starts / per_s if per_s else None,
+        starts_in_s=max(starts / per_s, least_s) if per_s else None,
         overtakes=overtakes,
         is_overtaken=bool(per_s) and starts > ahead.jobs,
     )

@@ -1,18 +1,22 @@
 -- name: controls
--- Returns for each queue its pause and limits, the limit that is reached (`held_by`), the
--- priorities that ageing has raised, and whether claims apply rules to it.
+-- Returns for each queue its pause and limits, the limit that is reached (`held_by`), the starts
+-- that its rate limit has left and when it allows more, the priorities that ageing has raised, and
+-- whether claims apply rules to it, or workers have returned jobs that they don't know.
 -- index: queue_meta primary key, lanes (queue, …), the indexes of awa.count_running and
 --        awa.started_since
 -- bound: the lanes of the queues; for a limited one, the running jobs and a binary search per lane
 -- params: queues
 WITH enforced AS MATERIALIZED (SELECT rule.queues FROM awa.enforced_rules rule)
-SELECT q.queue, m.paused IS TRUE AS paused, m.rate_limit, m.rate_period_s,
+SELECT q.queue, m.paused IS TRUE AS paused, m.max_running, m.rate_limit, m.rate_period_s,
        CASE WHEN m.max_running IS NOT NULL AND awa.count_running(l.lanes) >= m.max_running
             THEN 'max_running'
-            WHEN m.rate_limit IS NULL THEN NULL
-            WHEN (awa.started_since(
-                     l.lanes, clock_timestamp() - make_interval(secs => m.rate_period_s))).jobs
-                 >= m.rate_limit THEN 'rate' END AS held_by,
+            WHEN started.jobs >= m.rate_limit THEN 'rate' END AS held_by,
+       greatest(0, m.rate_limit - started.jobs) AS rate_room,
+       m.rate_period_s - coalesce(extract(epoch FROM clock_timestamp() - started.oldest)::float8, 0)
+           AS rate_renews_in_s,
+       EXISTS (SELECT FROM awa.deferred_jobs job
+                WHERE job.queue = q.queue AND job.unknown_until = job.run_at OFFSET 0)
+           AS has_returned,
        coalesce(l.aged, '{}') AS aged,
        EXISTS (SELECT FROM enforced rule WHERE rule.queues IS NULL OR q.queue = ANY (rule.queues))
            AS has_rules
@@ -22,6 +26,30 @@ SELECT q.queue, m.paused IS TRUE AS paused, m.rate_limit, m.rate_period_s,
        SELECT array_agg(lane.lane_id) AS lanes,
               array_agg(lane.priority) FILTER (WHERE lane.effective_priority < lane.priority) AS aged
          FROM awa.lanes lane WHERE lane.queue = q.queue) l
+  LEFT JOIN LATERAL (
+       SELECT * FROM awa.started_since(
+                         l.lanes, clock_timestamp() - make_interval(secs => m.rate_period_s))
+        WHERE m.rate_limit IS NOT NULL OFFSET 0) started ON true
+
+
+-- name: recent_activity
+-- Returns for each queue and interval of the last seconds the sums from then until now, newest
+-- first. `other` attempts include those whose job was returned as unknown.
+-- index: activity primary key (scope, at, name)
+-- bound: the statistics of this period
+-- params: queues, since_s
+SELECT a.name AS queue, covered.seconds,
+       (sum(a.started) OVER newer)::bigint AS started, (sum(a.other) OVER newer)::bigint AS other,
+       sum(a.run_ms) OVER newer / 1000 AS run_s,
+       (sum(a.completed + a.failed + a.retried + a.cancelled + a.other) OVER newer)::bigint AS ended
+  FROM (SELECT whole.at, (sum(whole.seconds) OVER (ORDER BY whole.at DESC))::float8 AS seconds
+          FROM awa.activity whole
+         WHERE whole.scope = 'all'
+           AND whole.at > statement_timestamp() - make_interval(secs => %(since_s)s)) covered
+  JOIN awa.activity a ON a.scope = 'queue' AND a.at = covered.at
+ WHERE a.name IN (SELECT unnest(%(queues)b::text[]))
+WINDOW newer AS (PARTITION BY a.name ORDER BY a.at DESC)
+ ORDER BY a.at DESC
 
 
 -- name: servers
@@ -91,7 +119,8 @@ SELECT t.id, t.all_queues_slots, named.queues,
 -- name: lane_sample
 -- Returns a sample of the jobs in the lanes of some queues, grouped by what the rules will do with
 -- them: the `priority` that they will have, and the `reason` why other jobs don't wait for them.
--- `is_before` and `is_job` compare a group's position with that of a job.
+-- `is_before` and `is_job` compare a group's position with that of a job. `limited_s` is the least
+-- time that rules with a rate need for the queue's jobs which they don't hold yet.
 -- index: the indexes of awa.job_sample, awa.lane_waiting_by_id, awa.match_rules and awa.is_holding
 -- bound: about `sample` rows, and a hundredth of that for each lane, times the enforced rules
 -- params: queues, sample, job (an id, or null)
@@ -108,14 +137,17 @@ WITH job AS MATERIALIZED (
     UNION ALL
     SELECT job.id, job.kind, job.lane_id, job.lane_seq, 1, true, job.due_at FROM job
 ), matches AS MATERIALIZED (
-    SELECT lane.queue, m.rule_id, m.value_key, array_agg(m.job_id) AS ids
-      FROM (SELECT s.lane_id, range_agg(int8range(s.lane_seq, s.lane_seq + 1)) AS seqs
+    SELECT lane.queue, m.rule_id, m.value_key, array_agg(m.job_id) AS ids, sum(part.weight) AS jobs
+      FROM (SELECT s.lane_id, range_agg(int8range(s.lane_seq, s.lane_seq + 1)) AS seqs,
+                   avg(s.weight) AS weight
               FROM sampled s WHERE EXISTS (SELECT FROM awa.enforced_rules) GROUP BY s.lane_id) part
       JOIN awa.lanes lane ON lane.lane_id = part.lane_id
      CROSS JOIN LATERAL awa.match_rules(part.lane_id, part.seqs, NULL) m
      WHERE m.wins AND NOT m.has_turn GROUP BY 1, 2, 3
 ), effects AS MATERIALIZED (
-    SELECT m.ids, (rule.spec ->> 'priority')::smallint AS priority,
+    SELECT m.queue, m.ids, (rule.spec ->> 'priority')::smallint AS priority,
+           floor((m.jobs - 1) / (rule.spec ->> 'rate_limit')::int)
+               * coalesce((rule.spec ->> 'rate_period_seconds')::float8, 1) AS limited_s,
            CASE WHEN rule.action = 'set_priority' OR rule.spec ->> 'queue' = m.queue THEN NULL
                 WHEN traits.changes_jobs THEN 'leaving'
                 WHEN rule.action = 'fair' THEN 'fair'
@@ -141,6 +173,8 @@ SELECT lane.queue, coalesce(j.priority, lane.priority) AS priority, j.kind, j.re
        -- A job that gets another priority goes to the end of its new lane.
        (j.priority IS NULL AND (lane.copy <> awa.resume_copy(), j.lane_seq)
                                < (NOT job.resumes, job.lane_seq)) IS TRUE AS is_before,
-       sum(j.weight)::bigint AS jobs, bool_and(j.exact) AS exact, min(j.due_at) AS oldest
+       sum(j.weight)::bigint AS jobs, bool_and(j.exact) AS exact, min(j.due_at) AS oldest,
+       (SELECT max(e.limited_s) FROM effects e WHERE e.queue = lane.queue AND e.reason IS NULL)
+           AS limited_s
   FROM jobs j JOIN awa.lanes lane ON lane.lane_id = j.lane_id LEFT JOIN job ON true
  GROUP BY 1, 2, 3, 4, 5, 6

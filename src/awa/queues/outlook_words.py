@@ -40,7 +40,7 @@ _REASONS: Final[dict[Reason, str]] = {
 def summary(queue: Outlook) -> str:
     """Describe where a queue's backlog is heading: "will be empty in about 4 min"."""
     staying = queue["not_runnable"]
-    apart = f", apart from {counted(staying, 'job')} that can't start" if staying.jobs else ""
+    apart = f", apart from {counted(staying, 'job')} held back" if staying.jobs else ""
     if queue["empty_in_s"]:
         return f"will be empty in {roughly(queue['empty_in_s'])}{apart}"
     if queue["worked_off_in_s"]:
