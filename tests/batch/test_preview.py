@@ -50,7 +50,7 @@ async def test_large_preview_names_the_size_and_the_retention_of_the_record(
     assert (await preview(conn, *change))["warnings"] == []
     await add_jobs(conn, 1)
     seen = await preview(conn, *change)
-    (note,) = outline(seen).warnings
+    (note,) = outline(seen).remarks
     assert all(part in note.text for part in ("380 bytes", size(3 * 380), kept))
     assert seen["warnings"] == [note.text]
     assert needing_consent(seen) == []

@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from awa.batch.records.short_ids import complete as complete_id
     from awa.batch.rows import Consequence, Move, Times
     from awa.batch.running.trial import FLEET
-    from awa.batch.selecting.filter_arguments import bulk_command
     from awa.batch.submitting.drift import PlanDrifted
     from awa.batch.wording import headline, reason_in_words, result
 else:
@@ -57,7 +56,6 @@ else:
             "awa.batch.records.short_ids": ["complete as complete_id"],
             "awa.batch.rows": ["Consequence", "Move", "Times"],
             "awa.batch.running.trial": ["FLEET"],
-            "awa.batch.selecting.filter_arguments": ["bulk_command"],
             "awa.batch.submitting.drift": ["PlanDrifted"],
             "awa.batch.wording": ["headline", "reason_in_words", "result"],
         },
@@ -77,7 +75,6 @@ __all__ = [
     "Result",
     "Times",
     "approval_in_words",
-    "bulk_command",
     "complete_id",
     "consequences_of_job",
     "consequences_of_rule",

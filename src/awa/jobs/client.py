@@ -429,18 +429,15 @@ class JobMethods(ClientBase):
             >>> job.state.value
             'cancelled'
         """
-        async with self._connection_for(job_id, connection) as conn:
+        chosen = self.connection() if connection is None else self._joining(connection, job_id)
+        async with chosen as conn:
             return await change.cancel_job(conn, id_of(job_id), reason=reason)
 
     @asynccontextmanager
-    async def _connection_for(
-        self, job: Job[Any] | int | None, connection: object
+    async def _joining(
+        self, connection: object, job: Job[Any] | int | None = None
     ) -> AsyncIterator[psycopg.AsyncConnection[Any]]:
-        """Use the argument `connection` for a call about a job, or else borrow a connection."""
-        if connection is None:
-            async with self.connection() as conn:
-                yield conn
-            return
+        """Use the argument `connection`. A fleet checks that it leads to the job's database."""
         try:
             members = self._members
         except NoDatabase:  # a fleet whose program only uses its own connections
@@ -505,11 +502,10 @@ class JobMethods(ClientBase):
             "run_at": run_at,
         }
         unique_key = change.key_of(args, options, self.tasks, key=key)
-        if connection is None:
-            borrowed = (await self._home()).connection()
-        else:
-            borrowed = self._connection_for(None, connection)
-        async with borrowed as conn:
+        chosen = (
+            (await self._home()).connection() if connection is None else self._joining(connection)
+        )
+        async with chosen as conn:
             warn_of_unused([args], FOR_CANCELLATIONS, used=conn, outlives="the cancellation")
             return await change.cancel_by_unique_key(conn, unique_key, reason=reason)
 

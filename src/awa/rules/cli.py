@@ -8,11 +8,12 @@ import typer
 from rich.console import Group
 from rich.text import Text
 
-from awa.batch import bulk_command, outline_lines, preview_outline
+from awa.batch import outline_lines, preview_outline
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_reason
 from awa.core.command import Command
 from awa.core.errors import DatabaseError, NotConfirmed
 from awa.core.query.rule_values import PER_EXAMPLES
+from awa.core.query.searching.filter_arguments import bulk_command
 from awa.core.units.formatting import quantity
 from awa.core.units.rates import read_rate
 from awa.rules import render, service

@@ -194,6 +194,22 @@ async def test_cancellation_locks_a_closed_slot_only_for_a_job_in_it(world, clie
         assert await locked_slots(world) == ([0] if is_in_lane else [])
 
 
+async def test_cancellation_by_key_and_its_repetition_lock_no_closed_slot(world, client):
+    @client.task(unique_opts={})
+    async def sync(n: int) -> None: ...
+
+    jobs = [await sync.options(delay=600).enqueue(n) for n in range(CALLS)]
+    await world.cancel([job.id for job in jobs[::2]])
+    await close_slot(world)
+    async with world.rolled_back():
+        for n, job in enumerate(jobs):
+            with nullcontext() if n % 2 else pytest.raises(awa.NotFound):
+                await client.cancel_by_unique_key(sync.draft(n), connection=world.conn)
+            with pytest.raises(awa.Conflict):
+                await client.cancel(job, connection=world.conn)
+        assert await locked_slots(world) == []
+
+
 def test_every_method_that_takes_a_connection_is_tried():
     methods = inspect.getmembers(awa.AsyncClient, inspect.isfunction)
     joining = {
@@ -201,7 +217,13 @@ def test_every_method_that_takes_a_connection_is_tried():
         for name, method in methods
         if not name.startswith("_") and "connection" in inspect.signature(method).parameters
     }
-    assert joining == {"cancel", "signal", "set_cron_job", "remove_cron_job"}
+    assert joining == {
+        "cancel",
+        "cancel_by_unique_key",
+        "signal",
+        "set_cron_job",
+        "remove_cron_job",
+    }
 
 
 LOCKED_BY = """

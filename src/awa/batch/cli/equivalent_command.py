@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from awa.batch.cli.bulk_options import options_of_kind, read_spec
 from awa.batch.kinds import KINDS, Kind
-from awa.batch.selecting.filter_arguments import search_words
 from awa.core.errors import ValidationError
+from awa.core.query.searching.filter_arguments import search_words
 
 # The kinds for dead letters are spelled as options of the kinds that skip them.
 _FOR_OTHERS: Final = {kind.for_dead_letters: name for name, kind in KINDS.items()}

@@ -29,10 +29,10 @@ from awa.batch.records.parts import has_nothing_to_undo
 from awa.batch.records.short_ids import short
 from awa.batch.records.undo_advice import UndoScope
 from awa.batch.rows import Preview
-from awa.batch.selecting.filter_arguments import search_words
 from awa.batch.undoing import undo as undos
 from awa.core.command import Command
 from awa.core.errors import Conflict, NotConfirmed
+from awa.core.query.searching.filter_arguments import search_words
 from awa.core.warning_codes import Code, having
 from awa.toolkit.cli.flags import OnlyPreview, with_flags
 from awa.toolkit.cli.search import SearchWords

@@ -14,7 +14,7 @@ from awa.batch.consequences.cases import (
     irreplaceable,
 )
 from awa.batch.kinds.effects import DELETES, EDITS, MERGES, MOVES, RERUNS, RESTORES, STOPS, TIMES
-from awa.batch.selecting.filter_arguments import bulk_command
+from awa.core.query.searching.filter_arguments import bulk_command
 from awa.core.query.ties import CANVAS, HAS_OPAQUE_BODY, TIES
 from awa.core.units.formatting import exact_span
 

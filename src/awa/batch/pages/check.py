@@ -31,7 +31,6 @@ from awa.batch.pages.turn_field import TURN_FIELD
 from awa.batch.previewing import still_starting
 from awa.batch.previewing.outline import Outline, jobs_to_change, outline
 from awa.batch.rows import Operation, Preview
-from awa.batch.selecting.filter_arguments import search_words
 from awa.batch.selecting.plan import Count, Plan, PlanExpired, PlanSubject, tokens_in
 from awa.batch.submitting import turns
 from awa.batch.submitting.drift import Drift, PlanDrifted, drift_between, offer_remaining
@@ -41,6 +40,7 @@ from awa.core.command import Command
 from awa.core.db.run import Row
 from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import TooSlow, ValidationError
+from awa.core.query.searching.filter_arguments import search_words
 from awa.core.states import JobState
 from awa.core.warning_codes import Code, having, without
 from awa.toolkit.console import pages as console

@@ -17,9 +17,9 @@ from awa.batch.records.follow_ups import FollowUp
 from awa.batch.records.short_ids import short
 from awa.batch.records.undo_advice import Advice, UndoScope
 from awa.batch.rows import Operation, Preview
-from awa.batch.selecting.filter_arguments import search_for
 from awa.core.query.listed import with_named_ids
 from awa.core.query.searching import search_text
+from awa.core.query.searching.filter_arguments import search_for
 from awa.core.units.formatting import quantity
 from awa.core.warning_codes import Code, having
 from awa.toolkit.console.context import operation_url, url_for, why_no_changes

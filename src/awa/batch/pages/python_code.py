@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from awa.batch.kinds import KINDS
-from awa.batch.selecting.filter_arguments import search_for
+from awa.core.query.searching.filter_arguments import search_for
 
 LINE_MAX_CHARS: Final = 80
 

@@ -12,10 +12,10 @@ from awa.batch.kinds.cancel import Cancel
 from awa.batch.kinds.effects import Effect
 from awa.batch.previewing.other_operations import OtherOperation
 from awa.batch.records.short_ids import short
-from awa.batch.selecting.filter_arguments import bulk_command
 from awa.batch.selecting.footprint import Footprint
 from awa.core.checks import PRIORITY_FIRST
 from awa.core.query.filter import JobFilter
+from awa.core.query.searching.filter_arguments import bulk_command
 from awa.core.states import JobState
 from awa.core.units.formatting import quantity
 from awa.core.warning_codes import Code

@@ -17,7 +17,6 @@ from awa.batch.operation import OperationState
 from awa.batch.records.parts import parts_of
 from awa.batch.rows import Operation
 from awa.batch.selecting.candidates import candidates
-from awa.batch.selecting.filter_arguments import search_for
 from awa.batch.selecting.plan import ParsedOperation
 from awa.core.checks import JOB_ID_MAX
 from awa.core.command import Command
@@ -28,6 +27,7 @@ from awa.core.fleet.gather import as_databases, only
 from awa.core.query.fields import FIELDS
 from awa.core.query.redaction.masking import MASKED
 from awa.core.query.redaction.stored_filters import has_hidden_values
+from awa.core.query.searching.filter_arguments import search_for
 from awa.toolkit.fleet import Target, each
 
 COUNT_MAX_MS: Final = 1_000

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Self
 from uuid import UUID
 
-from awa.batch.selecting.filter_arguments import search_words
 from awa.core.command import Command
+from awa.core.query.searching.filter_arguments import search_words
 from awa.core.units.formatting import quantity
 
 

@@ -2,7 +2,7 @@
 
 A suggestion keeps every term of that filter, except those that a change has made untrue. Without
 such a term, the jobs of the changing operation may include some that the filter had excluded.
-`is_covered` tells if they can't. `filter_arguments.py` writes the result as a command.
+`is_covered` tells if they can't. `bulk_command` writes the result as a command.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence

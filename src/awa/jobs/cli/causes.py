@@ -4,11 +4,11 @@ from typing import Annotated, Any
 
 import typer
 
-from awa.batch import bulk_command
 from awa.core.command import Command
 from awa.core.query.advising import remarks, reruns
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.causes import Cause, merged
+from awa.core.query.searching.filter_arguments import bulk_command
 from awa.core.units.formatting import counted
 from awa.jobs import fleet
 from awa.toolkit.cli.output import Output, short_time

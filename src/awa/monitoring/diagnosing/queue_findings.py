@@ -6,10 +6,11 @@ from datetime import datetime
 from functools import partial
 from typing import Any, Final
 
-from awa import batch, queues
+from awa import queues
 from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
+from awa.core.query.searching.filter_arguments import bulk_command
 from awa.core.query.searching.search_text import write
 from awa.core.units.formatting import format_span
 from awa.monitoring.diagnosing import flood_findings, stall_findings
@@ -184,7 +185,7 @@ def about_unknown_kinds(returned: list[Row], now: datetime) -> Iterator[Finding]
                 f"Waiting jobs: {_returned(unknown, now)}.",
                 "Start a worker of the version that has the task. If the task was renamed, give "
                 "the jobs its new name. The jobs wait and lose no attempts.",
-                str(batch.bulk_command("set-kind", job_filter, "--to", "NEW_KIND")),
+                str(bulk_command("set-kind", job_filter, "--to", "NEW_KIND")),
                 search=write(job_filter),
                 page="kinds",
                 subject=kind,
@@ -207,7 +208,7 @@ def about_unknown_kinds(returned: list[Row], now: datetime) -> Iterator[Finding]
 def _unknown_argument(kind: str, rows: list[Row], now: datetime) -> Finding:
     argument = rows[0]["argument"]
     rows = [row for row in rows if row["argument"] == argument]
-    edit = batch.bulk_command("edit-args", _waiting_in(kind, rows))
+    edit = bulk_command("edit-args", _waiting_in(kind, rows))
     return Finding(
         "unknown_kind",
         _after_a_deploy(max((now - row["since"]).total_seconds() for row in rows)),
