@@ -37,7 +37,8 @@ def expected_starts(
         return 0.0
 
     def starts(row: Row) -> int:
-        return int(max(0, row["started"] - (row["other"] if controls["has_returned"] else 0)))
+        # Among jobs that workers return as unknown, only an end shows that a handler has started.
+        return int(row["ended"] - row["other"] if controls["has_returned"] else row["started"])
 
     room = min(slots, controls["max_running"] or slots) or 1
     enough = max(ENOUGH_STARTS, ENOUGH_ROUNDS * room)
