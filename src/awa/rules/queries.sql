@@ -267,7 +267,8 @@ SELECT count(*) AS jobs FROM awa.running_jobs j WHERE {filter}
 SELECT v.*, awa.count_held(v.rule_id, v.value_key, %(counted_max)s) AS held,
        f.job_id AS failed_job_id, j.errors -> -1 ->> 'kind' AS error_kind
   FROM (SELECT x.rule_id, r.action, r.spec, r.filter, awa.observes(r.spec) AS observe, x.value_key,
-               x.value, x.state, NOT x.is_flood AS is_beside_flood, x.since, x.opened_at, x.due_at
+               x.value, x.state, x.is_beside_flood IS TRUE AS is_beside_flood,
+               x.since, x.opened_at, x.due_at
           FROM awa.active_rules r JOIN awa.rule_values x ON x.rule_id = r.id
          WHERE x.state <> 'closed' AND (%(id)s::uuid IS NULL OR r.id = %(id)s)
            AND (%(key)s::bigint IS NULL OR x.value_key = %(key)s)

@@ -110,7 +110,7 @@ DECLARE
     held_max constant int := 20000;
 BEGIN
     IF NOT EXISTS (SELECT FROM awa.rule_values tracked
-                    WHERE tracked.rule_id = p_rule.id AND NOT tracked.is_flood) THEN
+                    WHERE tracked.rule_id = p_rule.id AND tracked.is_beside_flood) THEN
         RETURN;
     END IF;
     WITH jobs AS (
@@ -143,11 +143,11 @@ BEGIN
           FROM by_queue GROUP BY by_queue.value_key
     )
     UPDATE awa.rule_values tracked
-       SET is_flood = backlogs.is_large,
+       SET is_beside_flood = NOT backlogs.is_large,
            first_backlog = coalesce(tracked.first_backlog, backlogs.jobs)
       FROM backlogs
      WHERE tracked.rule_id = p_rule.id AND tracked.value_key = backlogs.value_key
-       AND NOT tracked.is_flood
+       AND tracked.is_beside_flood
        AND (tracked.first_backlog IS NULL OR backlogs.jobs >= 2 * tracked.first_backlog);
 END $$;
 
@@ -178,8 +178,8 @@ BEGIN
     DELETE FROM awa.rule_values tracked
      WHERE tracked.rule_id = p_rule.id AND tracked.due_at < now_
        AND awa.count_held(p_rule.id, tracked.value_key, 1) = 0;
-    INSERT INTO awa.rule_values (rule_id, value_key, value, state, is_flood, due_at, used_s)
-    SELECT p_rule.id, flood.key, left(flood.value, 200), 'noisy', false, now_ + calm,
+    INSERT INTO awa.rule_values (rule_id, value_key, value, state, is_beside_flood, due_at, used_s)
+    SELECT p_rule.id, flood.key, left(flood.value, 200), 'noisy', true, now_ + calm,
            (SELECT coalesce(min(tracked.used_s), 0) FROM awa.rule_values tracked
              WHERE tracked.rule_id = p_rule.id)
       FROM unnest(noisy.keys, noisy.texts) flood(key, value)

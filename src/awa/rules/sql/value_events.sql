@@ -76,13 +76,14 @@ DECLARE
         WHEN new.state = 'open' THEN CASE tg_op WHEN 'INSERT' THEN 'opened' ELSE 'reopened' END
         WHEN new.state IS NOT NULL AND new.state NOT IN ('noisy', 'limited') THEN new.state
         WHEN awa.is_tripped(old.state) THEN 'closed'
-        WHEN value.state = 'noisy' AND value.is_flood
+        WHEN value.state = 'noisy' AND value.is_beside_flood IS NOT TRUE
         THEN CASE tg_op WHEN 'DELETE' THEN 'flood_ended' ELSE 'flood_began' END
         WHEN value.state = 'limited' THEN CASE tg_op WHEN 'INSERT' THEN 'limit_exceeded'
                                                      ELSE 'limit_kept' END END;
     details jsonb := jsonb_build_object('value', value.value, 'opened_at', value.opened_at);
 BEGIN
-    IF happened IS NULL OR (new.state, new.is_flood) = (old.state, old.is_flood) THEN
+    IF happened IS NULL OR (new.state, new.is_beside_flood)
+                           IS NOT DISTINCT FROM (old.state, old.is_beside_flood) THEN
         RETURN NULL;
     END IF;
     IF happened = 'closed' THEN
@@ -98,5 +99,5 @@ BEGIN
     RETURN NULL;
 END $$;
 
-CREATE OR REPLACE TRIGGER timeline AFTER INSERT OR UPDATE OF state, is_flood OR DELETE
+CREATE OR REPLACE TRIGGER timeline AFTER INSERT OR UPDATE OF state, is_beside_flood OR DELETE
     ON awa.rule_values FOR EACH ROW EXECUTE FUNCTION awa.add_value_event();
