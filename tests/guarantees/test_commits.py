@@ -207,7 +207,6 @@ def test_only_reviewed_statements_skip_the_wait_or_commit_in_a_procedure():
     )
     assert places == {
         "core/engine/queries.sql": 1,
-        "core/engine/working/claim.sql": 1,
         "core/schema/functions/shared/waking.sql": 1,
         "workflows/queries.sql": 1,
     }

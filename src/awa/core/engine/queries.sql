@@ -87,9 +87,9 @@ SELECT t.id, t.state, t.host, t.pid, t.version, t.release, t.roles, t.queues, t.
 -- name: claim
 -- Claims jobs of a queue for a runtime.
 -- moves: available -> running
--- bound: max_jobs
--- params: queue, max_jobs, runtime_id, deadline_s (null: none); used_numbers (see
---         awa.unused_claim_no); confirms_later
+-- bound: max_jobs; with kinds, also the search for them in each lane
+-- params: queue, max_jobs, runtime_id, deadline_s (null: none); kinds (null: all) and read_to (see
+--         awa.claim_jobs); used_numbers (see awa.unused_claim_no); confirms_later
 -- args stays text, because the handler's own decoder parses it. Times are seconds since 1970. The
 -- settings are in an argument, which saves planning a join.
 -- With confirms_later, the commit releases the lane without waiting for the disk. No job starts
@@ -104,7 +104,8 @@ SELECT job_id, lane_id, claim_no, lane_seq, queue, priority, kind, args::text, a
                             CASE WHEN %(confirms_later)s
                                  THEN set_config('synchronous_commit', 'off', true) END) <> ''
                 THEN %(queue)s::text END,
-           %(max_jobs)s, %(runtime_id)s::uuid, %(deadline_s)s::float8)
+           %(max_jobs)s, %(runtime_id)s::uuid, %(deadline_s)s::float8,
+           %(kinds)s::text[], %(read_to)s::jsonb)
 
 
 -- name: concurrency_of

@@ -133,19 +133,19 @@ async def claim(
         "max_jobs": limit,
         "runtime_id": runtime_id,
         "deadline_s": deadline_s,
-        "used_numbers": orjson.dumps(used_numbers or {}, option=orjson.OPT_NON_STR_KEYS).decode(),
+        "kinds": None if only is None else only.kinds,
+        "read_to": None if only is None else _json_by_lane(only.read_to),
+        "used_numbers": _json_by_lane(used_numbers or {}),
         "confirms_later": is_contended,
     }
-    if only is None:
-        rows = await run.frequent_tuples(conn, "engine/claim", params)
-    else:
-        read_to = orjson.dumps(only.read_to, option=orjson.OPT_NON_STR_KEYS).decode()
-        restricted = {**params, "kinds": only.kinds, "read_to": read_to}
-        rows = await run.frequent_tuples(conn, "working/claim_kinds", restricted)
-    claimed = _read_rows(rows)
+    claimed = _read_rows(await run.frequent_tuples(conn, "engine/claim", params))
     if is_contended and claimed.jobs:
         await _confirm(conn, runtime_id, claimed.jobs[0])
     return claimed
+
+
+def _json_by_lane(numbers: Mapping[int, int]) -> str:
+    return orjson.dumps(numbers, option=orjson.OPT_NON_STR_KEYS).decode()
 
 
 def _read_rows(rows: Sequence[tuple[Any, ...]]) -> Claimed:
