@@ -326,7 +326,7 @@ class Worker:
         """Report how many attempts and slots each queue uses. May be called from any thread."""
         for loop in self.queues.values():
             metrics.holding(loop.queue, loop.slots.held)
-            loop.warn_if_stuck()
+            loop.latest_claim.warn_if_stuck()
             now = loop.status(self.settings.cancel_grace_s)
             metrics.set_slots(loop.queue, now.slots, now.busy, now.lost)
 

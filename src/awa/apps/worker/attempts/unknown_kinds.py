@@ -55,7 +55,7 @@ def return_job(row: ClaimedJob, problem: UnknownJobKind, later_s: float = 0.0) -
     return AttemptResult("snoozed", delay_s + later_s, error)
 
 
-def is_missing(path: str, problem: ImportError) -> bool:
+def _is_missing(path: str, problem: ImportError) -> bool:
     """Return whether a Django task doesn't exist in this release, rather than being broken."""
     if isinstance(problem, ModuleNotFoundError):
         return path.startswith(f"{problem.name}.")
@@ -78,6 +78,15 @@ class UnknownKinds:
         self._tasks = tasks
         # For each kind: the time of the last message, and how many attempts were returned since.
         self._returned: dict[str, tuple[float, int]] = {}
+
+    def may_know(self, kind: str) -> bool:
+        """Return whether this worker has a task for the kind, even if that task is broken."""
+        try:
+            return self._tasks.get(kind) is not None
+        except ImportError as problem:
+            return not _is_missing(kind, problem)
+        except Exception:  # Django's task can't be imported; the attempt reports why
+            return True
 
     def end(self, row: ClaimedJob) -> AttemptResult:
         """Return the end of an attempt of an unknown kind."""

@@ -85,14 +85,14 @@ class Controls:
     def _may_start_jobs(self) -> bool:
         """Return whether a job could start without a new claim."""
         return bool(self._processes.waiting) or any(
-            loop.has_unstarted or loop.is_claiming for loop in self._loops.values()
+            loop.has_unstarted or loop.latest_claim.is_in_flight for loop in self._loops.values()
         )
 
     async def _check(self) -> None:
         ledger = self._worker.ledger
         loops = dict(self._loops)
         if self._others is not None:
-            in_use = {self._others.claims_from, *(attempt.row.queue for attempt in ledger)}
+            in_use = {self._others.latest_claim.queue, *(attempt.row.queue for attempt in ledger)}
             loops = dict.fromkeys(in_use, self._others) | loops
         params = {"queues": list(loops), "runtime": ledger.runtime_id}
         async with connection(self._worker.pool) as conn:

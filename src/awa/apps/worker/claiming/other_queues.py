@@ -26,6 +26,7 @@ from awa.core.db.errors import is_lost_connection
 from awa.core.db.run import Connection
 from awa.core.engine.observing import metrics
 from awa.core.engine.working.claim import Claimed
+from awa.core.errors import AwaError
 from awa.core.support.waiting import wait
 
 
@@ -90,18 +91,16 @@ class OtherQueuesLoop(QueueLoop):
         self._turns.keep({queue for queue in claimable if not stands_back(queue)}, blocked)
         self.wake.notify()
 
-    async def _claim(self, limit: int) -> Claimed | None:
+    async def _claim_next(self, limit: int) -> Claimed | AwaError:
         """Claim from the queue whose turn it is."""
         if (turn := self._turns.take(limit)) is None:
             return Claimed([], more=False)
         queue, share = turn
-        self.claims_from = queue
-        self._own_kinds = self._search.own_kinds(queue)
-        claimed = await super()._claim(share)
-        if claimed is None:
-            if is_lost_connection(self._last_error):
+        claimed = await self._claim(queue, share, self._search.own_kinds(queue))
+        if isinstance(claimed, AwaError):
+            if is_lost_connection(claimed):
                 self._search.restart()
-            return None
+            return claimed
         self._search.claimed(queue, claimed.jobs)
         self._turns.claimed(queue, claimed)
         if claimed.jobs or (claimed.held is not None and claimed.held.why == "rule"):

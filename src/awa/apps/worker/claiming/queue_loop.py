@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Container
+from dataclasses import dataclass
 from itertools import repeat
 from operator import attrgetter
 from time import monotonic
@@ -15,7 +16,7 @@ from awa.apps.worker.attempts.cancellation import Deadlines, drop
 from awa.apps.worker.attempts.results import RETURNED, AttemptResult
 from awa.apps.worker.attempts.secrets import without_secrets
 from awa.apps.worker.attempts.starts import uptime_s
-from awa.apps.worker.attempts.unknown_kinds import UnknownKinds, is_missing
+from awa.apps.worker.attempts.unknown_kinds import UnknownKinds
 from awa.apps.worker.claiming.contention import Contention
 from awa.apps.worker.claiming.handover import Handover
 from awa.apps.worker.claiming.prefetch_timer import PrefetchTimer
@@ -54,6 +55,32 @@ _ARGS: Final = attrgetter("args")
 log = Log("awa.worker")
 
 
+@dataclass(slots=True)
+class SentClaim:
+    """A loop's latest claim. It is in flight since `since_s`, which is infinite afterwards."""
+
+    queue: str
+    since_s: float = math.inf
+    is_overtaken_by_pause: bool = False
+    has_warned: bool = False
+
+    @property
+    def is_in_flight(self) -> bool:
+        """True until the claim has returned or failed."""
+        return self.since_s < math.inf
+
+    @property
+    def is_stuck(self) -> bool:
+        """True if the claim has been in flight for too long."""
+        return monotonic() - self.since_s > STUCK_CLAIM_S
+
+    def warn_if_stuck(self) -> None:
+        """Log once that the claim takes too long."""
+        if (took_s := monotonic() - self.since_s) > STUCK_CLAIM_S and not self.has_warned:
+            self.has_warned = True
+            metrics.claim_stuck(self.queue, took_s)
+
+
 class QueueLoop:
     """The loop of one queue of a worker."""
 
@@ -62,41 +89,43 @@ class QueueLoop:
     ) -> None:
         self.queue: str = options.queue
         self.options = options
-        # These two differ from claim to claim in the loop of `other_queues.py`.
-        self.claims_from: str = options.queue
-        self._own_kinds: OwnKinds | None = None
+        self._worker = worker
+
+        # Waiting between claims
         poll_s = worker.settings.poll_min_ms / 1e3, worker.settings.poll_max_ms / 1e3
         self.wake: RoundRobinSleeper = RoundRobinSleeper(options.queue, *poll_s, POLL_POLICY)
-        self._handover = Handover(worker.pool)
         self._stopping = asyncio.Event()
-        self.holding: LimitWait = LimitWait(*poll_s, self._stopping)
-        self._rate = None if options.rate_limit is None else Rate(options.rate_limit)
+        self._limit_wait = LimitWait(*poll_s, self._stopping)
+        self._waits_for_rule = False
+        self._retry = Retry(f"claim from {options.queue}")
+
+        # Claiming
         self.slots: Slots = Slots(
             options.max_workers, shared, weight=options.weight, least=options.min_workers
+        )
+        self._rate = None if options.rate_limit is None else Rate(options.rate_limit)
+        self._contention = Contention()
+        self.latest_claim: SentClaim = SentClaim(options.queue)
+        self.claimed_jobs: int = 0
+
+        # Starting the claimed jobs
+        self._unknown_kinds = UnknownKinds(worker.tasks)
+        self._handover = Handover(worker.pool)
+        self.admission: Admission = Admission(
+            worker.suspects, self.queue, self._start, self._ended, self._stopping
         )
         self.runners: Runners = Runners(
             options.max_workers, worker.tasks, worker.threads, self._ended, worker.hooks
         )
-        self.admission: Admission = Admission(
-            worker.suspects, self.queue, self._start, self._ended, self._stopping
-        )
-        self._worker = worker
-        self._unknown_kinds = UnknownKinds(worker.tasks)
         self._deadlines = Deadlines(worker.stop_at_deadline) if options.deadline_seconds else None
         # The deadline counts from the claim, so the wait for a slot must not use it up.
         self._half_deadline_s = (options.deadline_seconds or math.inf) / 2
+
+        # Claiming in advance
         self._prefetch_timer = PrefetchTimer(
             min(CLAIMED_AHEAD_MAX_S, self._half_deadline_s), self._prefetched, self.hand_back_these
         )
-        self._paused_during_claim = False
         self._has_rate_limit = False  # in the database, for all workers
-        self._last_error: AwaError = AwaError("none yet")
-        self._retry = Retry(f"claim from {options.queue}")
-        self.claiming_since_s: float = math.inf
-        self.claimed_jobs: int = 0
-        self._warned_about_s = math.inf
-        self._waits_for_rule = False
-        self._contention = Contention()
         single_attempt_queues = {
             task.queue or QUEUE_DEFAULT
             for task in worker.tasks
@@ -122,26 +151,26 @@ class QueueLoop:
                 break
             if self._is_barred():
                 self.slots.wants = False
-                await self.holding.rest(BARRED_WAIT_S)
+                await self._limit_wait.rest(BARRED_WAIT_S)
                 continue
             if self._rate is not None and (limit := min(limit, self._rate.room())) <= 0:
                 self.slots.wants = False
-                await self.holding.rest(self._rate.wait_s())
+                await self._limit_wait.rest(self._rate.wait_s())
                 continue
             lifetime = self._worker.lifetime
             if lifetime is not None and not (limit := lifetime.reserve(limit)):
                 self.slots.wants = False
-                await self.holding.rest(RESERVED_WAIT_S)
+                await self._limit_wait.rest(RESERVED_WAIT_S)
                 continue
             claimed = None
             try:
-                claimed = await self._claim(limit)
+                claimed = await self._claim_next(limit)
             finally:
                 if lifetime is not None:
-                    lifetime.settle(limit, 0 if claimed is None else len(claimed.jobs))
-            if claimed is None:
+                    lifetime.settle(limit, len(claimed.jobs) if isinstance(claimed, Claimed) else 0)
+            if isinstance(claimed, AwaError):
                 self.wake.step_away()
-                await self._retry.after(self._last_error, self._stopping)
+                await self._retry.after(claimed, self._stopping)
                 continue
             backlog = len(claimed.jobs) >= limit
             self.slots.wants = backlog
@@ -168,7 +197,7 @@ class QueueLoop:
         elif claimed.held is not None:
             metrics.CLAIMS_LIMITED.add(1, self.queue, claimed.held.why)
             self.wake.step_away()
-            await self.holding.wait(claimed.held, served=bool(claimed.jobs))
+            await self._limit_wait.wait(claimed.held, served=bool(claimed.jobs))
         elif backlog:
             await self.wake.stay_busy()
         elif not claimed.more:
@@ -178,7 +207,7 @@ class QueueLoop:
     def stop(self) -> None:
         """Claim no more jobs."""
         self._stopping.set()
-        self.holding.release()
+        self._limit_wait.release()
         self.slots.interrupt()
         self.wake.notify()
 
@@ -187,15 +216,10 @@ class QueueLoop:
         """True if claimed jobs wait for a runner or for their turn."""
         return bool(self.runners.buffered or self.admission.waiting)
 
-    @property
-    def is_claiming(self) -> bool:
-        """True while a claim is in flight."""
-        return self.claiming_since_s < math.inf
-
     def attempts_ended(self) -> None:
         """Claim again if the queue waits for room under a limit."""
         self._handover.attempts_ended()
-        self.holding.release()
+        self._limit_wait.release()
         if self._waits_for_rule:
             self.wake.notify()
 
@@ -221,7 +245,7 @@ class QueueLoop:
             self.admission.hand_back(positions)
         else:
             self.hand_back_these(positions)
-            self._paused_during_claim |= queue == self.claims_from
+            self.latest_claim.is_overtaken_by_pause |= queue == self.latest_claim.queue
 
     def hand_back(self, older_than_s: float = 0.0) -> int:
         """Hand back claimed jobs that haven't started for this long. Returns how many."""
@@ -247,53 +271,52 @@ class QueueLoop:
         """Return how many slots are busy and lost. May be called from any thread."""
         running = tuple(self.runners.running)
         lost = sum(attempt.is_lost(cancel_grace_s) for attempt in running)
-        is_failing = (
-            self._retry.keeps_failing or monotonic() - self.claiming_since_s > STUCK_CLAIM_S
-        )
+        is_failing = self._retry.keeps_failing or self.latest_claim.is_stuck
         busy = len(running) + len(self.admission.waiting)
         return QueueStatus(self.queue, self.options.max_workers, busy, lost, is_failing)
 
-    def warn_if_stuck(self) -> None:
-        """Log once that the current claim takes too long."""
-        since_s = self.claiming_since_s
-        if monotonic() - since_s > STUCK_CLAIM_S and since_s != self._warned_about_s:
-            self._warned_about_s = since_s
-            metrics.claim_stuck(self.claims_from, monotonic() - since_s)
+    async def _claim_next(self, limit: int) -> Claimed | AwaError:
+        """Claim from this loop's queue. `other_queues.py` chooses a queue here."""
+        return await self._claim(self.queue, limit)
 
-    async def _claim(self, limit: int) -> Claimed | None:
-        """Claim jobs. Returns None after an error, which is kept in `_last_error`."""
+    async def _claim(
+        self, queue: str, limit: int, only: OwnKinds | None = None
+    ) -> Claimed | AwaError:
+        """Claim jobs of a queue and start them. Returns the error if the claim fails."""
         self.slots.ask(limit)
         try:
             async with self._worker.barrier:
-                return await self._claim_and_start(limit)
+                return await self._claim_and_start(queue, limit, only)
         finally:
             self.slots.ask(0)
-            self.claiming_since_s = math.inf
+            self.latest_claim.since_s = math.inf
 
-    async def _claim_and_start(self, limit: int) -> Claimed | None:
+    async def _claim_and_start(
+        self, queue: str, limit: int, only: OwnKinds | None
+    ) -> Claimed | AwaError:
         ledger = self._worker.ledger
         claim_number = ledger.claim_begins()
         self.wake.begin()
-        self.holding.begin_claim()
-        began_s = self.claiming_since_s = monotonic()
-        self._paused_during_claim = False
+        self._limit_wait.begin_claim()
+        began_s = monotonic()
+        self.latest_claim = SentClaim(queue, began_s)
         sent = False
         try:
             async with connection(self._worker.pool) as conn:
                 sent = True
                 claimed = await claim(
                     conn,
-                    self.claims_from,
+                    queue,
                     limit,
                     ledger.runtime_id,
                     self.options.deadline_seconds,
                     used_numbers=ledger.claim_numbers,
                     is_contended=self._contention.is_contended,
-                    only=self._own_kinds,
+                    only=only,
                 )
         except AwaError as problem:
             self._record_failed_claim(problem, ledger, claim_number, sent=sent)
-            return None
+            return problem
         except BaseException:
             ledger.claim_unanswered(claim_number)
             raise
@@ -319,7 +342,7 @@ class QueueLoop:
         self._take(attempts, ledger, claim_number, now_s - began_s)
         # Recorded after the first handler has started.
         asyncio.get_running_loop().call_soon(
-            metrics.claimed, self.claims_from, len(claimed.jobs), now_s - began_s
+            metrics.claimed, queue, len(claimed.jobs), now_s - began_s
         )
         return claimed
 
@@ -335,7 +358,7 @@ class QueueLoop:
         # In the database, the deadline has been running while the claim waited for its commit.
         is_late = took_s > max(self._half_deadline_s, CLAIMED_AHEAD_MAX_S)
         may_be_rescued = is_late or not in_time
-        if may_be_rescued or self._paused_during_claim:
+        if may_be_rescued or self.latest_claim.is_overtaken_by_pause:
             self._return_unstarted(attempts)
             return
         if self._rate is not None:
@@ -366,7 +389,7 @@ class QueueLoop:
     def _keep_runnable(self, attempts: list[Attempt]) -> list[Attempt]:
         """Return the attempts whose kind has a task here, and end the others."""
         kinds = {attempt.row.kind for attempt in attempts}
-        unknown = {kind for kind in kinds if not self._may_know(kind)}
+        unknown = {kind for kind in kinds if not self._unknown_kinds.may_know(kind)}
         if not unknown:
             return attempts
         known = []
@@ -379,14 +402,6 @@ class QueueLoop:
                     self._handover.add(attempt)
         return known
 
-    def _may_know(self, kind: str) -> bool:
-        try:
-            return self._worker.tasks.get(kind) is not None
-        except ImportError as problem:
-            return not is_missing(kind, problem)
-        except Exception:  # Django's task can't be imported; the attempt reports why
-            return True
-
     def _record_failed_claim(
         self, problem: AwaError, ledger: HeldAttempts, claim_number: int, *, sent: bool
     ) -> None:
@@ -397,7 +412,6 @@ class QueueLoop:
             ledger.claim_ends(claim_number, ())
         if isinstance(problem, RuntimeGone):
             self._worker.beat_soon()
-        self._last_error = problem
 
     def _return_unstarted(self, attempts: list[Attempt]) -> None:
         for attempt in attempts:

@@ -70,7 +70,7 @@ class NewRules:
         if not rules:
             return
         seen_s = monotonic()
-        while any(loop.claiming_since_s <= seen_s for loop in self._loops):  # noqa: ASYNC110
+        while any(loop.latest_claim.since_s <= seen_s for loop in self._loops):  # noqa: ASYNC110
             await asyncio.sleep(CLAIM_CHECK_S)
         params = {**runtime_params, "rules": rules}
         if self._processes.waiting or any(loop.has_unstarted for loop in self._loops):
