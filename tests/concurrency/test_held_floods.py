@@ -114,7 +114,7 @@ async def test_claims_leave_a_flood_to_its_operation(stage: Stage, state: str) -
     actor, news = await passed_flood(stage, state)
     await review(actor)
     claimed = await actor.claim_call()
-    assert (claimed.jobs, claimed.held) == ([], ("rule", pytest.approx(0.25, abs=0.001)))
+    assert (claimed.jobs, claimed.throttle) == ([], ("rule", pytest.approx(0.25, abs=0.001)))
     arrivals = await actor.enqueue(3, kind="reset")
     assert await take_ids(actor) == arrivals
     assert await held(actor) == news[:SLOTS]
@@ -273,7 +273,7 @@ async def test_limit_lets_nothing_through_while_its_flood_is_being_read(stage: S
     await create(actor, "limit", {"max_running": 1}, kind="news")
     await actor.finish(await actor.claim(SLOTS))
     claimed = await actor.claim_call(SLOTS)
-    assert (claimed.jobs, claimed.held.again_s) == ([], 0)
+    assert (claimed.jobs, claimed.throttle.again_s) == ([], 0)
     query = "SELECT count(*) FROM awa.rule_jobs WHERE outcome = 'let_through'"
     assert await actor.fetch(query) == (0,)
 

@@ -20,7 +20,7 @@ limits = pytest.mark.parametrize("limit", LIMITS, ids=["max_running", "rate"])
 
 def why(claimed: Claimed) -> str | None:
     """Return the limit that restricted the claim."""
-    return claimed.held and claimed.held.why
+    return claimed.throttle and claimed.throttle.why
 
 
 async def test_second_of_two_concurrent_claims_is_told_to_retry_under_a_running_limit(

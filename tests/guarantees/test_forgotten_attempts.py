@@ -6,7 +6,7 @@ from uuid import uuid4
 import pytest
 
 import awa
-from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts
+from awa.apps.worker.attempts.attempt import Attempt, WorkerLedger
 from awa.apps.worker.reporting.finisher import Finisher
 from awa.contrib.celery.effects import Claim, Effects, Running
 from awa.core.engine.working.claim import claim
@@ -65,7 +65,7 @@ async def test_forgotten_workflow_does_not_close_the_new_one_to_signals(world, p
 
 async def test_attempt_whose_end_was_lost_is_not_handed_back_as_unstarted(world):
     await world.enqueue(2)
-    ledger = HeldAttempts(world.runtime_id, await world.now(), None, None)
+    ledger = WorkerLedger(world.runtime_id, await world.now(), None, None)
     (ran,), (unanswered,) = await world.claim(1), await world.claim(1)
     attempt = Attempt(ran, ledger, 0.0)
     ledger.claim_ends(ledger.claim_begins(), [attempt])

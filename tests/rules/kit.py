@@ -55,7 +55,7 @@ async def take(world, limit=100, queue="default"):
     for _ in range(100):
         claimed = await world.claim_call(limit - len(jobs), queue)
         jobs += claimed.jobs
-        again = claimed.more or (claimed.held and claimed.held.again_s == 0)
+        again = claimed.more or (claimed.throttle and claimed.throttle.again_s == 0)
         if len(jobs) == limit or not again:
             return jobs
     raise AssertionError("the claims never come to rest")

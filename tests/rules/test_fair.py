@@ -44,7 +44,7 @@ async def test_other_tenants_pass_a_flood_which_gets_the_slots_that_are_left(wor
     assert await held(world) == flood
     claimed = await world.claim_call(5)
     assert [job.job_id for job in claimed.jobs] == quiet + flood[:2]
-    assert claimed.held is None
+    assert claimed.throttle is None
     assert "tenant=a" in (await holding(world.conn, flood[-1]))["why"]
     assert (await get(world, rule))["values"][0]["held"] == 98
     await world.audit()

@@ -61,10 +61,10 @@ async def test_claim_says_when_to_return_only_while_a_limit_holds_jobs_of_its_qu
     await world.enqueue(2)
     await create(world, "limit", {"max_running": 1}, kind="k")
     await take(world)
-    waits = (await world.claim_call()).held
+    waits = (await world.claim_call()).throttle
     assert waits.why == "rule"
     assert 0 < waits.again_s < 1
-    assert (await world.claim_call(queue="other")).held is None
+    assert (await world.claim_call(queue="other")).throttle is None
 
 
 async def test_limit_can_be_raised_and_ended(world):

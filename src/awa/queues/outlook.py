@@ -146,7 +146,7 @@ async def _read(
     names = list(backlogs)
     kinds = list({(name, lane["kind"]) for name in names for lane in backlogs[name].lanes})
     pairs = {"kind_queues": [name for name, _ in kinds], "kinds": [kind for _, kind in kinds]}
-    running = {"runtimes": None, "looked_max": runtimes.HELD_SCAN_MAX_ROWS}
+    running = {"runtimes": None, "looked_max": runtimes.RUNNING_SCAN_MAX_ROWS}
     recent = {"queues": names, "since_s": statistics.NOW_S}
     queries: dict[str, Query[Any]] = {
         "now": clock_query(),
@@ -154,7 +154,7 @@ async def _read(
         "servers": Query("queues/servers", {"queues": names, **pairs}, _by_queue),
         "unclaimed": Query("queues/unclaimed_kinds", {"queues": names}, _by_queue),
         "workers": Query("queues/worker_slots", {}, list),
-        "running": Query("engine/held", running, list),
+        "running": Query("engine/running", running, list),
         "rates": statistics.sums("queue", None, statistics.NOW_S),
         "recent": Query("queues/recent_activity", recent, _lists_by_queue),
         "fresh": statistics.freshness(),

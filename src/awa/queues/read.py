@@ -200,11 +200,11 @@ def _running() -> Query[Callable[[str], Count]]:
         for row in rows:
             running[row["queue"]] = running.get(row["queue"], 0) + row["jobs"]
         looked = rows[0]["looked"] if rows else 0
-        bound: Bound = "exact" if looked < runtimes.HELD_SCAN_MAX_ROWS else "at_least"
+        bound: Bound = "exact" if looked < runtimes.RUNNING_SCAN_MAX_ROWS else "at_least"
         return lambda name: Count(running.get(name, 0), bound)
 
-    params = {"runtimes": None, "looked_max": runtimes.HELD_SCAN_MAX_ROWS}
-    return Query("engine/held", params, convert)
+    params = {"runtimes": None, "looked_max": runtimes.RUNNING_SCAN_MAX_ROWS}
+    return Query("engine/running", params, convert)
 
 
 def _completed(names: list[str]) -> Query[dict[str, int]]:

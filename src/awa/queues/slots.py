@@ -29,7 +29,7 @@ class Slots(TypedDict):
 
 
 class SlotUse:
-    """The slots of all workers, from the rows of queues/worker_slots and engine/held."""
+    """The slots of all workers, from the rows of queues/worker_slots and engine/running."""
 
     def __init__(self, workers: Sequence[Row], running: Sequence[Row]) -> None:
         self.running_queues = {row["queue"] for row in running}

@@ -21,7 +21,7 @@ async def unused_queues(target: Target) -> set[str]:
 async def _use_of_queues(conn: Connection) -> list[Row]:
     async with bounded(conn, "looking for unused queues", "list all queues"):
         running = await run.rows(
-            conn, "engine/held", {"runtimes": None, "looked_max": runtimes.HELD_SCAN_MAX_ROWS}
+            conn, "engine/running", {"runtimes": None, "looked_max": runtimes.RUNNING_SCAN_MAX_ROWS}
         )
         completed = await run.rows(conn, "query/totals", {"scope": "queue", "names": None})
         with_jobs = [row["queue"] for row in running]

@@ -16,7 +16,7 @@ from typing import Final
 from uuid import uuid4
 
 from awa.apps.client.client import AsyncClient, on_selector_loop
-from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts
+from awa.apps.worker.attempts.attempt import Attempt, WorkerLedger
 from awa.apps.worker.attempts.results import RETURNED
 from awa.apps.worker.reporting.finisher import Finisher
 from awa.apps.worker.running.callbacks import CallbackClient
@@ -145,7 +145,7 @@ async def _outlast(client: AsyncClient, attempt: Attempt, handler: asyncio.Task[
 
 
 async def _next(
-    client: AsyncClient, ledger: HeldAttempts, queues: list[str], clock: Clock
+    client: AsyncClient, ledger: WorkerLedger, queues: list[str], clock: Clock
 ) -> Attempt | None:
     """Do the leader's work, and claim a job from the first queue that has one."""
     await finish_operations(client, clock)
@@ -170,7 +170,7 @@ async def _next(
 @asynccontextmanager
 async def _runtime(
     client: AsyncClient, queues: list[str]
-) -> AsyncIterator[tuple[HeldAttempts, Threads]]:
+) -> AsyncIterator[tuple[WorkerLedger, Threads]]:
     """Register a runtime for the duration of the block."""
     runtime_id = uuid4()
     threads = django.threads_for(client.tasks)
@@ -192,7 +192,7 @@ async def _runtime(
         db_now = await runtimes.register(conn, runtime_id, ("worker",), dict.fromkeys(queues, 1))
     try:
         callbacks = CallbackClient(client.pool, client.settings)
-        yield HeldAttempts(runtime_id, db_now, flush, callbacks), threads
+        yield WorkerLedger(runtime_id, db_now, flush, callbacks), threads
     finally:
         threads.stop()
         async with client.connection() as conn:

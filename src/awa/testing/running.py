@@ -13,7 +13,7 @@ from uuid import uuid4
 import orjson
 
 from awa.apps.client.client import AsyncClient
-from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts, StopReason
+from awa.apps.worker.attempts.attempt import Attempt, StopReason, WorkerLedger
 from awa.apps.worker.attempts.results import AttemptResult
 from awa.apps.worker.running.execution import past_timeout, run_attempt
 from awa.apps.worker.running.executors import InThread, OnLoop
@@ -315,13 +315,13 @@ async def run_job(
     return replace(ran, children=tuple(map(_following, store.started)), on_cancel=on_cancel)
 
 
-def memory_ledger() -> HeldAttempts:
+def memory_ledger() -> WorkerLedger:
     """Return a ledger without a database. Progress stays with the attempt."""
 
     async def keep(attempt: Attempt) -> None:
         attempt.note_saved(attempt.progress, attempt.changes)
 
-    return HeldAttempts(uuid4(), datetime.now(UTC), keep, _Callbacks())
+    return WorkerLedger(uuid4(), datetime.now(UTC), keep, _Callbacks())
 
 
 class _Callbacks:

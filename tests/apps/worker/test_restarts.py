@@ -46,8 +46,8 @@ async def test_claim_that_waits_for_a_lock_is_logged_and_reported(
         async with asyncio.timeout(20):
             while not worker.status().queues[0].claims_fail:  # noqa: ASYNC110
                 await asyncio.sleep(0.02)
-        worker.report_held()
-        worker.report_held()
+        worker.report_slots()
+        worker.report_slots()
         assert caplog.text.count("a claim from queue default has been waiting") == 1
     await client.wait_job(job)
     async with asyncio.timeout(20):  # a later claim may be slow too

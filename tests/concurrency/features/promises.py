@@ -132,5 +132,5 @@ def check_start(job: Seen, memory: Memory):
 def check_rate(claimed, starts, rate):
     """Check that a rate is used up by the jobs that start, and by no others."""
     assert starts <= rate, f"{starts} jobs have started at a rate of {rate}"
-    if claimed.held is not None and claimed.held.why == "rate" and claimed.held.again_s:
+    if claimed.throttle is not None and claimed.throttle.why == "rate" and claimed.throttle.again_s:
         assert starts == rate, f"the rate of {rate} is used up by {starts} starts"

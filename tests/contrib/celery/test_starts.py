@@ -5,13 +5,13 @@ from contextlib import nullcontext
 
 import pytest
 
-from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts
+from awa.apps.worker.attempts.attempt import Attempt, WorkerLedger
 from awa.contrib.celery.start_checks import StartRecorder
 
 
 @pytest.fixture
 def ledger(world):
-    return HeldAttempts(world.runtime_id, None, None, None)
+    return WorkerLedger(world.runtime_id, None, None, None)
 
 
 @pytest.fixture

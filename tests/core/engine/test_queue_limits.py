@@ -23,9 +23,9 @@ async def test_claims_never_exceed_the_limit_of_running_jobs(
     await world.enqueue(10)
     await world.limit(max_running=3)
     mine = await world.claim_call(limit=2)
-    assert (len(mine.jobs), mine.held) == (2, None)
+    assert (len(mine.jobs), mine.throttle) == (2, None)
     theirs = await other.claim_call(limit=5)
-    assert (len(theirs.jobs), theirs.held) == (1, ClaimThrottle("max_running", None))
+    assert (len(theirs.jobs), theirs.throttle) == (1, ClaimThrottle("max_running", None))
     assert await world.claim_call() == Claimed([], False, ClaimThrottle("max_running", None))
 
 
@@ -84,18 +84,18 @@ async def test_claims_never_exceed_the_rate_limit(world: World, connect: Connect
     await world.enqueue(20)
     await world.limit(rate_limit=5, rate_period_seconds=1_000)
     first = await world.claim_call(limit=3)
-    assert (len(first.jobs), first.held) == (3, None)
+    assert (len(first.jobs), first.throttle) == (3, None)
     await world.finish(first.jobs)
     await world.conn.execute(LATER, [400])
     second = await other.claim_call(limit=50)
     assert len(second.jobs) == 2
-    assert second.held is not None
-    assert second.held.why == "rate"
-    assert second.held.again_s == pytest.approx(600, abs=60)
+    assert second.throttle is not None
+    assert second.throttle.why == "rate"
+    assert second.throttle.again_s == pytest.approx(600, abs=60)
     assert (await world.claim_call()).jobs == []
     await world.conn.execute(LATER, [600])
     assert len(await world.claim()) == 3
-    assert (await world.claim_call()).held == ClaimThrottle("rate", pytest.approx(400, abs=60))  # type: ignore[arg-type]
+    assert (await world.claim_call()).throttle == ClaimThrottle("rate", pytest.approx(400, abs=60))  # type: ignore[arg-type]
 
 
 @pytest.mark.lanes
@@ -122,16 +122,16 @@ async def test_running_limit_and_rate_limit_apply_together(world: World) -> None
     await world.enqueue(20)
     await world.limit(max_running=2, rate_limit=3, rate_period_seconds=60)
     jobs = await world.claim_call()
-    assert (len(jobs.jobs), jobs.held and jobs.held.why) == (2, "max_running")
+    assert (len(jobs.jobs), jobs.throttle and jobs.throttle.why) == (2, "max_running")
     await world.finish(jobs.jobs)
     jobs = await world.claim_call()
-    assert (len(jobs.jobs), jobs.held and jobs.held.why) == (1, "rate")
+    assert (len(jobs.jobs), jobs.throttle and jobs.throttle.why) == (1, "rate")
 
 
 async def test_claim_below_the_limit_reports_no_limit(world: World) -> None:
     await world.enqueue(2)
     await world.limit(max_running=5)
-    assert (await world.claim_call()).held is None
+    assert (await world.claim_call()).throttle is None
     assert await world.claim_call() == Claimed([], False)
 
 
@@ -167,7 +167,7 @@ async def test_carried_claims_count_once_towards_the_limits(world: World) -> Non
     await world.limit(rate_limit=10, rate_period_seconds=1000, max_running=3)
     await world.enqueue(10)
     served = await world.claim_call()
-    assert (len(served.jobs), served.held) == (1, ClaimThrottle("max_running", None))
+    assert (len(served.jobs), served.throttle) == (1, ClaimThrottle("max_running", None))
     await world.limit(max_running=None)
     # Two of the four earlier claims were deleted with their slot, because no limit counted that far
     # back.

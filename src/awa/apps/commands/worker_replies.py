@@ -63,7 +63,7 @@ def replies(client: RunMethods) -> Mapping[str, Callable[..., Any]]:
             worker.announce_shutdown(client.settings.shutdown_timeout_s)
 
     def metrics() -> list[Family]:
-        next(iter(workers().values())).report_held()  # in a fleet, each reports the totals
+        next(iter(workers().values())).report_slots()  # in a fleet, each reports the totals
         return read_metrics()
 
     def database() -> list[Family] | None:

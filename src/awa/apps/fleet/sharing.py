@@ -59,16 +59,16 @@ class MemberWorker(Worker):
         self._shared = shared
         super().__init__(*args, **options)
 
-    def report_held(self) -> None:
+    def report_slots(self) -> None:
         """Report the attempts and slots of all databases together."""
         if not self._shared.queues:
-            super().report_held()
+            super().report_slots()
         for name, queue in self._shared.queues.items():
             loops = tuple(queue.loops)
             statuses = [loop.status(self.settings.cancel_grace_s) for loop in loops]
             busy = sum(status.busy for status in statuses)
             lost = sum(status.lost for status in statuses)
-            metrics.holding(name, sum(loop.slots.held for loop in loops))
+            metrics.set_running(name, sum(loop.slots.taken for loop in loops))
             metrics.set_slots(name, queue.slots.limit, busy, lost)
 
     def _make_queues(self, queues: Sequence[QueueOptions]) -> dict[str, QueueLoop]:
@@ -101,7 +101,7 @@ class MemberWorker(Worker):
 
 
 class SharedQueue:
-    """The slots and the rate of one queue. Reserved slots count as held."""
+    """The slots and the rate of one queue. Reserved slots count as taken."""
 
     def __init__(self, options: QueueOptions, shared: SharedCapacity) -> None:
         self.total = None if isinstance(options, OtherQueues) else shared.total
@@ -125,7 +125,7 @@ class SharedQueue:
     def reserve(self, slots: int) -> None:
         """Change the number of reserved slots."""
         self.reserved += slots
-        self.slots.held += slots
+        self.slots.taken += slots
         if self.total is not None:
             self.total.changed(slots)
         self.slots.wake_if_free()
@@ -219,12 +219,12 @@ class MemberSlots(Slots):
         queue = self._queue
         is_limited = not self.asked and (queue.rate or queue.total)
         self.excess = max(attempts - max(queue.room, 0), 0) if is_limited else 0
-        self.held += attempts
+        self.taken += attempts
         queue.slots.take(attempts)
 
     def free(self, attempts: int = 1) -> None:
         """Record attempts that have ended."""
-        self.held -= attempts
+        self.taken -= attempts
         self._queue.slots.free(attempts)
 
     def reset_prefetch(self) -> None:

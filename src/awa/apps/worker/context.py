@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts
+from awa.apps.worker.attempts.attempt import Attempt, WorkerLedger
 from awa.apps.worker.crashes.suspects import Suspects
 from awa.apps.worker.processes.pool import Processes
 from awa.apps.worker.reporting.finisher import Finisher
@@ -31,7 +31,7 @@ class WorkerContext(Protocol):
     barrier: ClaimBarrier
     hooks: Hooks | None
     finisher: Finisher
-    ledger: HeldAttempts
+    ledger: WorkerLedger
     lifetime: Lifetime | None
     suspects: Suspects
 
@@ -39,7 +39,7 @@ class WorkerContext(Protocol):
         """Return the attempts whose handlers are running. May be called from any thread."""
         ...
 
-    def held(self) -> set[Attempt]:
+    def tracked(self) -> set[Attempt]:
         """Return the attempts that wait for a runner, run, or wait for their end to be stored."""
         ...
 
@@ -53,11 +53,11 @@ class WorkerContext(Protocol):
     def beat_soon(self) -> None:
         """Send the next heartbeat now."""
 
-    def report_held(self) -> None:
-        """Report how many attempts each queue holds."""
+    def report_slots(self) -> None:
+        """Report how many attempts and slots each queue uses."""
 
     def stop_at_deadline(self, attempt: Attempt) -> None:
         """End an attempt whose deadline has passed."""
 
-    async def declared_dead(self, ledger: HeldAttempts) -> None:
+    async def declared_dead(self, ledger: WorkerLedger) -> None:
         """Drop the attempts that the database gave to other workers, and register again."""

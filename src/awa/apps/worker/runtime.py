@@ -14,7 +14,7 @@ from time import monotonic
 from typing import Final
 from uuid import UUID, uuid4
 
-from awa.apps.worker.attempts.attempt import ENDED, UNWIND_S, Attempt, HeldAttempts, StopReason
+from awa.apps.worker.attempts.attempt import ENDED, UNWIND_S, Attempt, StopReason, WorkerLedger
 from awa.apps.worker.attempts.cancellation import drop, read_control
 from awa.apps.worker.attempts.interruptions import cut_off
 from awa.apps.worker.attempts.results import RETURNED
@@ -126,7 +126,7 @@ class Worker:
             sleeper.name: sleeper
             for sleeper in (*sleepers, *(q.wake for q in self.queues.values()))
         }
-        self.ledger: HeldAttempts
+        self.ledger: WorkerLedger
         self.stopping: bool = False
         self.is_replaced: bool = False  # if it shuts down, its supervisor starts another process
         self.end_s: float = math.inf  # monotonic clock, when a shutdown must be over
@@ -265,7 +265,7 @@ class Worker:
         await self.pool.close(max(self.end_s - monotonic(), 0.0))
         await self._stop_executors()
         await self._lifespans.close(max(self.end_s - monotonic(), UNWIND_S))
-        self.report_held()
+        self.report_slots()
         metrics.stopped(self.runtime_id, returned)
         return returned
 
@@ -279,14 +279,14 @@ class Worker:
             for attempt in attempts
             if attempt.state is ENDED and attempt.ending is RETURNED
         }
-        held = {attempt.row.job_id for attempt in self.ledger if not attempt.ended}
-        return len(returned - held)
+        unended = {attempt.row.job_id for attempt in self.ledger if not attempt.ended}
+        return len(returned - unended)
 
     def hurry(self) -> None:
         """End the time that a shutdown gives to running handlers."""
         self._hurry.set()
 
-    async def declared_dead(self, ledger: HeldAttempts) -> None:
+    async def declared_dead(self, ledger: WorkerLedger) -> None:
         """Drop all attempts, which now belong to others, and register under a new id."""
         if ledger.dead:
             return
@@ -304,10 +304,10 @@ class Worker:
         """Return the attempts whose handlers are running. May be called from any thread."""
         return [attempt for loop in self.queues.values() for attempt in tuple(loop.runners.running)]
 
-    def held(self) -> set[Attempt]:
+    def tracked(self) -> set[Attempt]:
         """Return the attempts that wait for a runner, run, or wait for their end to be stored."""
         unended = [a for loop in self.queues.values() for a in loop.recount() if not a.ended]
-        return {*unended, *self.finisher.held()}
+        return {*unended, *self.finisher.unstored()}
 
     def watch_closely(self) -> None:
         """Watch for a blocked event loop, because handlers are about to run."""
@@ -322,10 +322,10 @@ class Worker:
         """Send the next heartbeat now."""
         self.heartbeat.soon()
 
-    def report_held(self) -> None:
+    def report_slots(self) -> None:
         """Report how many attempts and slots each queue uses. May be called from any thread."""
         for loop in self.queues.values():
-            metrics.holding(loop.queue, loop.slots.held)
+            metrics.set_running(loop.queue, loop.slots.taken)
             loop.latest_claim.warn_if_stuck()
             now = loop.status(self.settings.cancel_grace_s)
             metrics.set_slots(loop.queue, now.slots, now.busy, now.lost)
@@ -346,7 +346,7 @@ class Worker:
         self.threads.stop()
         await self.processes.close(self.end_s - monotonic())
 
-    async def _register(self, runtime_id: UUID) -> HeldAttempts:
+    async def _register(self, runtime_id: UUID) -> WorkerLedger:
         named = [loop for loop in self.queues.values() if loop is not self.other_queues]
         queues = {loop.queue: loop.options.max_workers for loop in named}
         app, schedules = self._declares
@@ -376,7 +376,7 @@ class Worker:
             if self.other_queues is not None:
                 await self.other_queues.register(conn, runtime_id)
             await declare_tasks(conn, runtime_id, published)
-        ledger = HeldAttempts(runtime_id, db_now, self.heartbeat.flush, self.callbacks)
+        ledger = WorkerLedger(runtime_id, db_now, self.heartbeat.flush, self.callbacks)
         ledger.on_failed = on_failed
         ledger.on_timeout = self._end_at_timeout
         ledger.keeps_unique_key = partial(keeps_unique_key, self.pool)
@@ -456,11 +456,11 @@ class Worker:
 
     def _is_idle(self) -> bool:
         """Return whether no job runs, apart from lost handlers, and all ends are stored."""
-        held = {attempt for loop in self.queues.values() for attempt in loop.runners.held()}
-        return not (held.difference(self._lost()) or self.finisher.held())
+        attempts = {attempt for loop in self.queues.values() for attempt in loop.runners.attempts()}
+        return not (attempts.difference(self._lost()) or self.finisher.unstored())
 
     def _is_saturated(self) -> bool:
-        return any(loop.slots.held > loop.slots.limit for loop in self.queues.values())
+        return any(loop.slots.taken > loop.slots.limit for loop in self.queues.values())
 
     def _ready(self, queue: str) -> None:
         if (sleeper := self._sleepers.get(queue)) is not None:

@@ -38,7 +38,7 @@ SELECT holder = %(holder)s::uuid AND fence = %(fence)s AND expires_at > clock_ti
   LEFT JOIN awa.leases ON name = %(name)s
 
 
--- name: held
+-- name: running
 -- Returns the number of running jobs by runtime and queue.
 -- index: as awa.open_attempts
 -- bound: looked_max attempts

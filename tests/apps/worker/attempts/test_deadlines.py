@@ -9,7 +9,7 @@ from uuid import uuid4
 
 import pytest
 
-from awa.apps.worker.attempts.attempt import Attempt, AttemptCallbacks, HeldAttempts
+from awa.apps.worker.attempts.attempt import Attempt, AttemptCallbacks, WorkerLedger
 from awa.apps.worker.attempts.cancellation import Deadlines
 from awa.apps.worker.attempts.results import COMPLETED
 from awa.core.engine.working.claim import ClaimedJob
@@ -22,7 +22,7 @@ async def never(attempt: Attempt) -> None: ...
 def attempts(count: int, *, ended: bool = False) -> list[Attempt]:
     """Return attempts that were claimed just now."""
     start = datetime(2026, 1, 1, tzinfo=UTC)
-    ledger = HeldAttempts(uuid4(), start, never, cast("AttemptCallbacks", None))  # not used here
+    ledger = WorkerLedger(uuid4(), start, never, cast("AttemptCallbacks", None))  # not used here
     times = (0.0, 0.0, 0.0, start.timestamp(), None)
     row = ClaimedJob(1, 1, 1, 1, "q", 2, "k", "{}", 1, 25, None, None, None, *times)
     made = [Attempt(row, ledger, monotonic()) for _ in range(count)]

@@ -6,7 +6,7 @@ from uuid import uuid4
 
 import pytest
 
-from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts, State, StopReason
+from awa.apps.worker.attempts.attempt import Attempt, State, StopReason, WorkerLedger
 from awa.apps.worker.attempts.results import COMPLETED
 from awa.core.tasks.task import Tasks
 from tests.conventions.walk import SOURCE
@@ -22,7 +22,7 @@ STEPS = {
 @pytest.mark.parametrize("second", STEPS)
 def test_attempt_never_leaves_a_final_state(first, second):
     attempt = Attempt(
-        SimpleNamespace(lane_seq=1, metadata=None), HeldAttempts(uuid4(), None, None, None), 0.0
+        SimpleNamespace(lane_seq=1, metadata=None), WorkerLedger(uuid4(), None, None, None), 0.0
     )
     STEPS[first](attempt)
     STEPS[second](attempt)

@@ -21,9 +21,9 @@ def claim_of(jobs, claim_no=0, **notes):
         (claim_of(LIMIT, 11), False),
         (claim_of(LIMIT, 12), True),
         (claim_of(1, 12), False),
-        (claim_of(1, 12, held=ClaimThrottle("max_running", None)), True),
+        (claim_of(1, 12, throttle=ClaimThrottle("max_running", None)), True),
         (claim_of(0, locked=True), True),
-        (claim_of(0, held=ClaimThrottle("busy", 0.005)), True),
+        (claim_of(0, throttle=ClaimThrottle("busy", 0.005)), True),
     ],
 )
 def test_contention_needs_remaining_jobs_and_another_worker(claimed, is_contended):

@@ -41,7 +41,7 @@ def test_queue_gets_its_share_when_slots_become_free() -> None:
         first.free()
         assert take(first, 50) == 0
         assert take(second, 50) == 1
-    assert (first.held, second.held) == (2, 8)
+    assert (first.taken, second.taken) == (2, 8)
     # Now both have their share.
     first.free()
     assert take(second, 50) == 0
@@ -54,7 +54,7 @@ def test_busy_queues_use_the_slots_that_a_small_queue_does_not_need() -> None:
     assert take(small, 1) == 1
     while any(take(queue, 99) for queue in busy):
         pass
-    assert sum(queue.held for queue in busy) == 11
+    assert sum(queue.taken for queue in busy) == 11
 
 
 def test_busy_queues_share_slots_by_weight() -> None:
@@ -64,7 +64,7 @@ def test_busy_queues_share_slots_by_weight() -> None:
         queue.wants = True
     while any(take(queue, 99) for queue in queues):
         pass
-    assert [queue.held for queue in queues] == [2, 4, 6]
+    assert [queue.taken for queue in queues] == [2, 4, 6]
 
 
 def test_every_queue_gets_a_slot_in_turn_if_there_are_more_queues_than_slots() -> None:
@@ -78,7 +78,7 @@ def test_every_queue_gets_a_slot_in_turn_if_there_are_more_queues_than_slots() -
             if take(queue, 99):
                 served[number] += 1
         for queue in queues:
-            if queue.held:
+            if queue.taken:
                 queue.free()
                 break
     assert min(served) > 0

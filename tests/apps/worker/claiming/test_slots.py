@@ -147,7 +147,7 @@ async def test_only_a_saturated_worker_collects_outcomes_between_calls(
     running = worker_of(client)
 
     async def holds(claimed, unrecorded):
-        return (running.queues["default"].slots.held, len(running.ledger)) == (claimed, unrecorded)
+        return (running.queues["default"].slots.taken, len(running.ledger)) == (claimed, unrecorded)
 
     await eventually(lambda: holds(0, 0))
     await work.enqueue_many([()] * 6)
@@ -171,7 +171,7 @@ async def test_jobs_claimed_ahead_are_returned_if_the_running_jobs_take_long(
     monkeypatch.setattr("awa.apps.worker.claiming.slots.FULL_CHECK_INTERVAL_S", 0.01)
 
     def as_after_quick_jobs(slots: Slots) -> None:
-        slots.ahead = slots.ahead if slots.held else 20
+        slots.ahead = slots.ahead if slots.taken else 20
 
     monkeypatch.setattr(Slots, "_look_ahead", as_after_quick_jobs)
     hold, blocked, others = asyncio.Event(), asyncio.Semaphore(0), asyncio.Event()

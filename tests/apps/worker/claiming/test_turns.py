@@ -108,7 +108,7 @@ async def test_each_job_wakes_the_next_worker_only(line, monkeypatch, line_max_s
 
 
 @pytest.mark.parametrize(
-    "result", [{"backlog": True}, {"held": ClaimThrottle("max_running", None)}]
+    "result", [{"backlog": True}, {"throttle": ClaimThrottle("max_running", None)}]
 )
 async def test_claim_that_leaves_jobs_behind_wakes_all_workers_once(line, result):
     await line.enqueue()

@@ -13,7 +13,7 @@ import pytest
 from psycopg.types.json import Jsonb
 
 import awa
-from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts
+from awa.apps.worker.attempts.attempt import Attempt, WorkerLedger
 from awa.apps.worker.attempts.crash_records import Crashes, crashes_of, stop_culprit
 from awa.apps.worker.attempts.starts import StartPage, new_file, read_starts
 from awa.apps.worker.crashes import suspects
@@ -194,14 +194,14 @@ async def test_no_job_starts_until_a_late_heartbeat_is_confirmed(client, worker_
 
 
 def test_thread_that_gets_its_job_after_a_suspension_does_not_start_it():
-    ledger = HeldAttempts(uuid4(), None, None, None)
+    ledger = WorkerLedger(uuid4(), None, None, None)
     ledger.start_until_s = -math.inf
     with pytest.raises(asyncio.CancelledError):
         InThread(None)._call(Attempt(None, ledger, 0.0), pytest.fail, "started")
 
 
 async def test_job_that_gets_a_process_after_a_suspension_does_not_start():
-    ledger = HeldAttempts(uuid4(), None, None, None)
+    ledger = WorkerLedger(uuid4(), None, None, None)
     ledger.start_until_s = -math.inf
     attempt = Attempt(SimpleNamespace(metadata=None, lane_seq=1), ledger, 0.0)
     pool, process = Processes(Tasks(), 1), Mock(load=AsyncMock(), run=AsyncMock())
@@ -214,7 +214,7 @@ async def test_job_that_gets_a_process_after_a_suspension_does_not_start():
 def test_supervisor_reads_the_started_attempts_of_each_runtime():
     with new_file() as file:
         page = StartPage(file.fileno())
-        ledgers = [HeldAttempts(uuid4(), None, None, None) for _ in range(3)]
+        ledgers = [WorkerLedger(uuid4(), None, None, None) for _ in range(3)]
         for ledger in ledgers:
             ledger.join_page(page)
             for seq in (1, 256, 2**40, 7):

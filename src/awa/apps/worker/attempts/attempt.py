@@ -176,9 +176,9 @@ class Attempt:
     _secrets: JobSecrets  # set on first use
     wait_for_own_thread: Callable[[], Awaitable[object]]  # set by `note_own_thread`
 
-    def __init__(self, row: ClaimedJob, ledger: HeldAttempts, claimed_s: float) -> None:
+    def __init__(self, row: ClaimedJob, ledger: WorkerLedger, claimed_s: float) -> None:
         self.row: ClaimedJob = row
-        self.ledger: HeldAttempts = ledger
+        self.ledger: WorkerLedger = ledger
         self.claimed_s: float = claimed_s  # monotonic clock, when the claim returned
         self.cell: int = 0  # in the StartPage, once it has started; set by the ledger
         self.state: State = CLAIMED
@@ -495,7 +495,7 @@ class AttemptCallbacks(Protocol):
     def from_thread(self, coroutine: Coroutine[Any, Any, T]) -> T: ...
 
 
-class HeldAttempts(Ledger[Attempt]):
+class WorkerLedger(Ledger[Attempt]):
     """A worker's ledger, with the services and deadlines that its attempts share."""
 
     __slots__ = (

@@ -152,9 +152,9 @@ class Ledger(Generic[AttemptT]):
             if self.open.get(seq := attempt.row.lane_seq) is attempt:
                 del self.open[seq]
 
-    def keep_only(self, held: Container[AttemptT]) -> list[AttemptT]:
+    def keep_only(self, tracked: Container[AttemptT]) -> list[AttemptT]:
         """Forget the open attempts that no part of this process holds, and return them."""
-        strays = [attempt for attempt in self.open.values() if attempt not in held]
+        strays = [attempt for attempt in self.open.values() if attempt not in tracked]
         self.close(*strays)
         self.forgotten.update(attempt.row.lane_seq for attempt in strays)
         return strays

@@ -24,11 +24,12 @@ class Contention:
         self, claimed: Claimed, limit: int, earlier_numbers: Mapping[int, int], now_s: float
     ) -> None:
         """Record a claim. `earlier_numbers` has this worker's previous claim in each lane."""
-        has_met_lock = claimed.locked or (claimed.held is not None and claimed.held.why == "busy")
+        throttle = claimed.throttle
+        has_met_lock = claimed.locked or (throttle is not None and throttle.why == "busy")
         follows_other_claims = any(
             job.claim_no > earlier_numbers.get(job.lane_id, 0) + 1 for job in claimed.jobs[:1]
         )
         if has_met_lock or follows_other_claims:
             self._others_seen_s = now_s
-        has_left_jobs = len(claimed.jobs) >= limit or claimed.locked or claimed.held is not None
+        has_left_jobs = len(claimed.jobs) >= limit or claimed.locked or throttle is not None
         self.is_contended = has_left_jobs and now_s - self._others_seen_s < OTHERS_COUNT_S

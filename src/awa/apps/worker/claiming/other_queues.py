@@ -103,10 +103,10 @@ class OtherQueuesLoop(QueueLoop):
             return claimed
         self._search.claimed(queue, claimed.jobs)
         self._turns.claimed(queue, claimed)
-        if claimed.jobs or (claimed.held is not None and claimed.held.why == "rule"):
+        if claimed.jobs or (claimed.throttle is not None and claimed.throttle.why == "rule"):
             self._search.soon()
-        if claimed.held is not None and claimed.held.why != "rule":
-            metrics.CLAIMS_LIMITED.add(1, queue, claimed.held.why)
+        if claimed.throttle is not None and claimed.throttle.why != "rule":
+            metrics.CLAIMS_LIMITED.add(1, queue, claimed.throttle.why)
         return claimed
 
     async def _pause(self, claimed: Claimed, *, backlog: bool) -> None:

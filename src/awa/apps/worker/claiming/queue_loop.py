@@ -11,7 +11,7 @@ from operator import attrgetter
 from time import monotonic
 from typing import Final
 
-from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts, StopReason
+from awa.apps.worker.attempts.attempt import Attempt, StopReason, WorkerLedger
 from awa.apps.worker.attempts.cancellation import Deadlines, drop
 from awa.apps.worker.attempts.results import RETURNED, AttemptResult
 from awa.apps.worker.attempts.secrets import without_secrets
@@ -189,15 +189,15 @@ class QueueLoop:
         """Wait between two claims."""
         if claimed.jobs:
             self.wake.found()
-        self._waits_for_rule = claimed.held is not None and claimed.held.why == "rule"
-        if claimed.held is not None and self._waits_for_rule:
+        self._waits_for_rule = claimed.throttle is not None and claimed.throttle.why == "rule"
+        if claimed.throttle is not None and self._waits_for_rule:
             # Other jobs may arrive meanwhile, so this is an ordinary sleep with a time limit.
-            if claimed.held.again_s:
-                await self.wake.sleep(claimed.held.again_s)
-        elif claimed.held is not None:
-            metrics.CLAIMS_LIMITED.add(1, self.queue, claimed.held.why)
+            if claimed.throttle.again_s:
+                await self.wake.sleep(claimed.throttle.again_s)
+        elif claimed.throttle is not None:
+            metrics.CLAIMS_LIMITED.add(1, self.queue, claimed.throttle.why)
             self.wake.step_away()
-            await self._limit_wait.wait(claimed.held, served=bool(claimed.jobs))
+            await self._limit_wait.wait(claimed.throttle, served=bool(claimed.jobs))
         elif backlog:
             await self.wake.stay_busy()
         elif not claimed.more:
@@ -262,10 +262,10 @@ class QueueLoop:
     def recount(self) -> list[Attempt]:
         """Return the attempts that run or wait for a runner, and free the slots of all others."""
         self.hand_back(BUFFERED_MAX_S)
-        held = [*self.runners.held(), *self.admission.waiting]
-        if (leaked := self.slots.held - len(held)) > 0:
+        attempts = [*self.runners.attempts(), *self.admission.waiting]
+        if (leaked := self.slots.taken - len(attempts)) > 0:
             self.slots.free(leaked)
-        return held
+        return attempts
 
     def status(self, cancel_grace_s: float) -> QueueStatus:
         """Return how many slots are busy and lost. May be called from any thread."""
@@ -329,7 +329,7 @@ class QueueLoop:
         self.slots.goes_ahead = (
             self._may_claim_ahead
             and not self._has_rate_limit
-            and claimed.held is None
+            and claimed.throttle is None
             and not [job for job in claimed.jobs if job.attempt >= job.max_attempts]
         )
         if not claimed.jobs:
@@ -347,7 +347,7 @@ class QueueLoop:
         return claimed
 
     def _take(
-        self, attempts: list[Attempt], ledger: HeldAttempts, claim_number: int, took_s: float
+        self, attempts: list[Attempt], ledger: WorkerLedger, claim_number: int, took_s: float
     ) -> None:
         """Record the attempts and start them, unless the runtime was declared dead meanwhile."""
         self._drop_forgotten(ledger.at_positions_of(attempts))
@@ -403,7 +403,7 @@ class QueueLoop:
         return known
 
     def _record_failed_claim(
-        self, problem: AwaError, ledger: HeldAttempts, claim_number: int, *, sent: bool
+        self, problem: AwaError, ledger: WorkerLedger, claim_number: int, *, sent: bool
     ) -> None:
         if isinstance(problem, UnconfirmedClaim) or (sent and may_have_committed(problem)):
             ledger.claim_unanswered(claim_number)

@@ -95,12 +95,12 @@ class QueueTurns:
         """Decide from the result of its claim when a queue may claim again."""
         if (turn := self._turns.get(queue)) is None:
             return
-        held = claimed.held
-        turn.waits_for_rate = held is not None and held.why == "rate"
-        turn.waits_for_rule = held is not None and held.why == "rule"
+        throttle = claimed.throttle
+        turn.waits_for_rate = throttle is not None and throttle.why == "rate"
+        turn.waits_for_rule = throttle is not None and throttle.why == "rule"
         # The claim may have released jobs. If other queues claimed before the next one, each of
         # them would release jobs for the same room.
-        has_released = held == ClaimThrottle("rule", 0.0) and not claimed.jobs
+        has_released = throttle == ClaimThrottle("rule", 0.0) and not claimed.jobs
         turn.is_repeated = has_released and not turn.is_repeated
         if turn.is_repeated:
             self._turns = {queue: turn} | self._turns
@@ -111,10 +111,10 @@ class QueueTurns:
         else:
             doubled_s = max(2 * turn.empty_wait_s, EMPTY_WAIT_MIN_S)
             turn.empty_wait_s = min(doubled_s, EMPTY_WAIT_MAX_S)
-        if held is None or held.again_s is None:
+        if throttle is None or throttle.again_s is None:
             wait_s = turn.empty_wait_s
         elif turn.waits_for_rate:
-            wait_s = min(held.again_s, max(LONGEST_S, len(self._turns) / RATE_CHECKS_PER_S))
+            wait_s = min(throttle.again_s, max(LONGEST_S, len(self._turns) / RATE_CHECKS_PER_S))
         else:  # a rule may not apply to the next job that arrives
-            wait_s = min(held.again_s, EMPTY_WAIT_MAX_S)
+            wait_s = min(throttle.again_s, EMPTY_WAIT_MAX_S)
         turn.ready_at_s = monotonic() + wait_s

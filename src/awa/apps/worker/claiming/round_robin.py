@@ -132,10 +132,10 @@ class RoundRobinSleeper(Sleeper):
         whom = self._wake_after_current
         checks = self._checks
         self._wake_after_current = self._checks = None
-        if backlog or claimed.held is not None:
+        if backlog or claimed.throttle is not None:
             if whom is not None and any(pid != self._pid for pid in self.line):
                 # One job that fills the last free slot is no sign of a burst.
-                is_single = len(claimed.jobs) == 1 and claimed.held is None
+                is_single = len(claimed.jobs) == 1 and claimed.throttle is None
                 await self._send({"wake": whom if is_single else "all"})
         elif checks is not None and len(self.line) > 2:
             await self._send({"checked": checks}, runtime_id)

@@ -22,7 +22,7 @@ class SharingQueue(Protocol):
 
     @property
     def used(self) -> int:
-        """Slots that are held, or requested by a running claim."""
+        """Slots that are taken, or requested by a running claim."""
 
     def wake_if_free(self) -> None:
         """End the queue's wait if enough slots are free."""
@@ -33,7 +33,7 @@ class SharedSlots:
 
     def __init__(self, total: int) -> None:
         self.total = total
-        self.used: int = 0  # held, or requested by a running claim
+        self.used: int = 0  # taken, or requested by a running claim
         self.queues: list[SharingQueue] = []
         self.waiting: set[SharingQueue] = set()
 

@@ -1,4 +1,4 @@
-"""The slots of a queue: how many attempts this worker may hold, and how many it holds.
+"""The slots of a queue: how many attempts this worker may have, and how many it has.
 
 A few jobs are claimed in advance, so that handlers don't wait during a claim: as many as currently
 end during a few claims. With long jobs that is none, so no job waits here while another worker
@@ -57,10 +57,10 @@ class Slots:
         "asked",
         "claim_max",
         "goes_ahead",
-        "held",
         "least",
         "limit",
         "round_trip_s",
+        "taken",
         "turn",
         "wants",
         "weight",
@@ -79,7 +79,7 @@ class Slots:
         self._shared = shared
         if shared is not None:
             shared.queues.append(self)
-        self.held: int = 0
+        self.taken: int = 0
         self.claim_max: int = FIRST_CLAIM_MAX_JOBS
         self.ahead: int = 0
         self.ahead_s: float = CLAIM_AHEAD_S
@@ -94,7 +94,7 @@ class Slots:
     @property
     def room(self) -> int:
         """Return how many jobs may be claimed now."""
-        room = min(self.limit + self.ahead - self.held, self.claim_max)
+        room = min(self.limit + self.ahead - self.taken, self.claim_max)
         return room if self._shared is None else min(room, self._shared.room(self))
 
     @property
@@ -104,8 +104,8 @@ class Slots:
 
     @property
     def used(self) -> int:
-        """Slots that are held or requested."""
-        return self.held + self.asked
+        """Slots that are taken or requested."""
+        return self.taken + self.asked
 
     def ask(self, attempts: int) -> None:
         """Record the size of a claim that is about to be sent; 0 when it has returned."""
@@ -116,18 +116,18 @@ class Slots:
 
     def take(self, attempts: int) -> None:
         """Record claimed attempts."""
-        self.held += attempts
+        self.taken += attempts
         if self._shared is not None:
             self.turn += attempts / self.weight
             self._shared.changed(attempts)
 
     def free(self, attempts: int = 1) -> None:
         """Record attempts that have ended here."""
-        self.held -= attempts
+        self.taken -= attempts
         self._ended += attempts
         if self._shared is not None:
             self._shared.changed(-attempts)
-        elif self.limit + self.ahead - self.held >= self._wanted:
+        elif self.limit + self.ahead - self.taken >= self._wanted:
             self._wanted = _NO_WAITER
             self._freed.set()
 

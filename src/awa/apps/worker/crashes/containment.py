@@ -15,7 +15,7 @@ from time import monotonic
 from typing import Any, Final, Protocol
 from uuid import UUID
 
-from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts
+from awa.apps.worker.attempts.attempt import Attempt, WorkerLedger
 from awa.apps.worker.attempts.crash_decision import (
     WAIT_MIN_S,
     Action,
@@ -59,7 +59,7 @@ class Host(Protocol):
     tasks: Tasks
     settings: Settings
     processes: Processes
-    ledger: HeldAttempts
+    ledger: WorkerLedger
 
     @property
     def queues(self) -> Collection[str]: ...

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from time import monotonic
 from typing import Any, Final
 
-from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts
+from awa.apps.worker.attempts.attempt import Attempt, WorkerLedger
 from awa.apps.worker.attempts.crash_decision import WAIT_MAX_S, Action, Crashes, Decision
 from awa.apps.worker.attempts.crash_records import crashes_of
 from awa.apps.worker.attempts.results import RETURNED, AttemptResult
@@ -302,7 +302,7 @@ class Suspects:
         while attempt.is_open() and monotonic() < until_s:  # noqa: ASYNC110
             await asyncio.sleep(pause.advance())
 
-    async def _record(self, ledger: HeldAttempts, watched: Suspect | None) -> bool:
+    async def _record(self, ledger: WorkerLedger, watched: Suspect | None) -> bool:
         """Store whose turn it is, for a rescue. Returns False if this worker was declared dead."""
         started = self._started = [
             suspect for suspect in self._started if suspect.attempt.is_open()
@@ -319,7 +319,7 @@ class Suspects:
         }
         return bool(await self._value(ledger, "working/note_suspects", params))
 
-    async def _value(self, ledger: HeldAttempts, name: str, params: dict[str, Any]) -> object:
+    async def _value(self, ledger: WorkerLedger, name: str, params: dict[str, Any]) -> object:
         """Run a statement until the database responds. None if this worker was declared dead."""
         retry = Retry("recording the turn of a suspect")
         while not ledger.dead:

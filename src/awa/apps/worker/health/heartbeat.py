@@ -22,7 +22,7 @@ from uuid import UUID
 from psycopg.errors import LockNotAvailable
 from psycopg.types.json import Jsonb
 
-from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts, StopReason
+from awa.apps.worker.attempts.attempt import Attempt, StopReason, WorkerLedger
 from awa.apps.worker.attempts.cancellation import drop
 from awa.apps.worker.attempts.stacks import stack_of_handler
 from awa.apps.worker.attempts.starts import uptime_s
@@ -61,7 +61,7 @@ LOCK_MAX_MS: Final = 250
 LOCKED_PAUSE_S: Final = 0.5
 
 
-def allow_starts(ledger: HeldAttempts, sent_s: float, settings: Settings) -> None:
+def allow_starts(ledger: WorkerLedger, sent_s: float, settings: Settings) -> None:
     """Let jobs start, after a confirmed heartbeat that was sent at this `uptime_s`."""
     ledger.start_until_s = sent_s + START_SHARE * settings.runtime_stale_s
 
@@ -137,7 +137,7 @@ class Heartbeat:
 
     async def beat(self) -> None:
         """Send one heartbeat. Raises AwaError if the database can't be reached."""
-        self._worker.report_held()
+        self._worker.report_slots()
         ledger = self._worker.ledger
         self._forget_strays(ledger)
         latest_s = monotonic() - self._record_after_s
@@ -190,7 +190,7 @@ class Heartbeat:
         if older or self._stacks_wanted:
             await self._report_stacks(ledger.runtime_id)
 
-    async def _release_keys(self, ledger: HeldAttempts) -> None:
+    async def _release_keys(self, ledger: WorkerLedger) -> None:
         """Release the keys and retries that wait for a handler which doesn't run here.
 
         Once a key may have waited, each heartbeat checks, so a failed call stops no key for long.
@@ -212,13 +212,13 @@ class Heartbeat:
         async with first_in_line(self._worker.pool) as conn:
             await run.value(conn, "awa.release_turns", {**params, "seqs": sorted(stopped)})
 
-    def _positions_in_use(self, ledger: HeldAttempts) -> set[int]:
+    def _positions_in_use(self, ledger: WorkerLedger) -> set[int]:
         in_use = (*ledger, *self._worker.running(), *ledger.thread_calls.copy().values())
         return {attempt.row.lane_seq for attempt in in_use}
 
-    def _forget_strays(self, ledger: HeldAttempts) -> None:
+    def _forget_strays(self, ledger: WorkerLedger) -> None:
         """Stop reporting attempts that only the ledger still knows, so that they are rescued."""
-        if strays := ledger.keep_only(self._worker.held()):
+        if strays := ledger.keep_only(self._worker.tracked()):
             drop(strays, StopReason.LOST, self._worker.settings.cancel_grace_s)
             log.error(
                 "this worker has lost track of %s, which the maintenance leader will rescue: %s",
@@ -258,7 +258,7 @@ class Heartbeat:
 
     async def _apply_response(
         self,
-        ledger: HeldAttempts,
+        ledger: WorkerLedger,
         sent: list[Attempt],
         reports: _Reports,
         response: HeartbeatResult,
@@ -276,10 +276,10 @@ class Heartbeat:
             attempt.note_saved(progress, changes)
         lost = set(response.lost)
         # The end of an attempt may have reached the database before this heartbeat.
-        gone = [held for held in sent if held.row.lane_seq in lost and not held.ended]
+        gone = [attempt for attempt in sent if attempt.row.lane_seq in lost and not attempt.ended]
         drop(gone, StopReason.CANCELLED, self._worker.settings.cancel_grace_s)
 
-    async def settle_unanswered(self, ledger: HeldAttempts) -> None:
+    async def settle_unanswered(self, ledger: WorkerLedger) -> None:
         """Hand back jobs of claims whose response was lost. No claim may run meanwhile."""
         async with self._worker.barrier.emptied() as quiet:
             since = ledger.unanswered_since

@@ -21,7 +21,7 @@ import threading
 from time import monotonic
 from typing import Final, NamedTuple
 
-from awa.apps.worker.attempts.attempt import HeldAttempts
+from awa.apps.worker.attempts.attempt import WorkerLedger
 from awa.apps.worker.attempts.interruptions import cut_off, log_interruption, returned
 from awa.apps.worker.attempts.stacks import line_of_thread
 from awa.apps.worker.attempts.starts import uptime_s
@@ -225,7 +225,7 @@ class Watchdog:
         else:
             self._sign_sent_s = now_s
 
-    async def _report_alive(self, ledger: HeldAttempts) -> None:
+    async def _report_alive(self, ledger: WorkerLedger) -> None:
         runtime_id = ledger.runtime_id
         sent_s = uptime_s()
         if self.blocked_s:

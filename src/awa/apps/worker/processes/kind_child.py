@@ -17,7 +17,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar, cast
 from uuid import UUID
 
-from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts, StopReason
+from awa.apps.worker.attempts.attempt import Attempt, StopReason, WorkerLedger
 from awa.apps.worker.attempts.stacks import stack_of_handler
 from awa.apps.worker.processes.channel import (
     SYNC_INTERVAL_S,
@@ -119,7 +119,7 @@ class _Server:
 
     def _attempt(self, number: int, start: Start) -> Attempt:
         worker = _Worker(self, partial(self._call, number))
-        ledger = HeldAttempts(start.runtime_id, start.row.claimed_at, worker.flush, worker)
+        ledger = WorkerLedger(start.runtime_id, start.row.claimed_at, worker.flush, worker)
         ledger.mask = self._mask
         ledger.on_timeout = lambda _, *error: self._link.send("timeout", number, *error)
         ledger.journals = cast("Any", worker)

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Awaitable, Callable, Container
 from typing import Any, Final
 
-from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts, Stack, StopReason
+from awa.apps.worker.attempts.attempt import Attempt, Stack, StopReason, WorkerLedger
 from awa.apps.worker.attempts.cancellation import start_timer
 from awa.apps.worker.attempts.expiry import refuse_expired
 from awa.apps.worker.attempts.starts import uptime_s
@@ -78,7 +78,7 @@ class Processes:
             (process.ask("stack") for process in self._all if process.attempt is attempt), None
         )
 
-    def hand_back_these(self, ledger: HeldAttempts, positions: Container[int]) -> None:
+    def hand_back_these(self, ledger: WorkerLedger, positions: Container[int]) -> None:
         """Hand back the jobs at these positions of one database that still wait for a process."""
         for attempt in list(self.waiting):
             if attempt.ledger is ledger and attempt.row.lane_seq in positions:

@@ -20,7 +20,7 @@ from time import monotonic
 from typing import Final
 from uuid import UUID
 
-from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts, StopReason
+from awa.apps.worker.attempts.attempt import Attempt, StopReason, WorkerLedger
 from awa.apps.worker.attempts.follow_ups import insert_follow_ups
 from awa.apps.worker.attempts.interruptions import log_interruption
 from awa.apps.worker.attempts.results import RETURNED, AttemptResult, Writes
@@ -134,7 +134,7 @@ class Finisher:
             self._on_not_owned()  # the heartbeat releases their keys
         await release_workflows(self._pool, list(filter(is_in_workflow, ended)))
 
-    def held(self) -> list[Attempt]:
+    def unstored(self) -> list[Attempt]:
         """Return the attempts whose end is being sent, or waits for that."""
         return [*self._batch, *self._waiting]
 
@@ -284,7 +284,7 @@ class Finisher:
                     self._hooks.ended(attempt, attempt.ending, state, attempt.busy_s)
 
     def _record_response(
-        self, ledger: HeldAttempts, endings: list[Attempt], lost: set[int]
+        self, ledger: WorkerLedger, endings: list[Attempt], lost: set[int]
     ) -> None:
         """Process the response. `lost` are the positions that no longer belonged to this
         runtime.
@@ -363,7 +363,7 @@ def _is_awaited(attempt: Attempt) -> bool:
 
 
 async def _send_with_results(
-    conn: Connection, ledger: HeldAttempts, endings: list[Attempt]
+    conn: Connection, ledger: WorkerLedger, endings: list[Attempt]
 ) -> tuple[set[int], dict[int, str]]:
     """As `_send_endings`, and store the results of the attempts that were still ours."""
     results = [
@@ -389,7 +389,7 @@ async def _send_with_results(
 
 
 async def _send_endings(
-    conn: Connection, ledger: HeldAttempts, endings: list[Attempt]
+    conn: Connection, ledger: WorkerLedger, endings: list[Attempt]
 ) -> tuple[set[int], dict[int, str]]:
     """Report one call. Returns the positions that this runtime no longer owned, and the others'
     states.
@@ -410,7 +410,7 @@ async def _send_endings(
     return lost, {}
 
 
-async def _finish(conn: Connection, ledger: HeldAttempts, endings: list[Attempt]) -> dict[int, str]:
+async def _finish(conn: Connection, ledger: WorkerLedger, endings: list[Attempt]) -> dict[int, str]:
     """End attempts and insert their follow-ups.
 
     Returns the state of each position that was ours.

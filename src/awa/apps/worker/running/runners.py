@@ -101,7 +101,7 @@ class Runners:
             self._suspension = None
             self._wake_one()
 
-    def held(self) -> list[Attempt]:
+    def attempts(self) -> list[Attempt]:
         """Return the attempts that run or wait for a runner."""
         return [*{*self.running, *self._buffer, *self.buffered}]
 

@@ -86,10 +86,10 @@ class LimitWait:
         """End the wait, because attempts of the queue have ended."""
         self._released.set()
 
-    async def wait(self, held: ClaimThrottle, *, served: bool) -> None:
+    async def wait(self, throttle: ClaimThrottle, *, served: bool) -> None:
         """Wait until another claim is worthwhile."""
-        if held.again_s is not None:
-            await self.rest(held.again_s * random.uniform(1.0, 1.1))
+        if throttle.again_s is not None:
+            await self.rest(throttle.again_s * random.uniform(1.0, 1.1))
             return
         if served:
             self._poll.reset()

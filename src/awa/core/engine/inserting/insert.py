@@ -64,7 +64,7 @@ async def insert_job(
         metrics.INSERTED.add(1, new.options["queue"])
         return _job(args, new.options, inserted)
     holders = await _holders(conn, {inserted.job_id})
-    return _held(args, new.options, holders.get(inserted.job_id), inserted)
+    return _holder_job(args, new.options, holders.get(inserted.job_id), inserted)
 
 
 async def insert_jobs(
@@ -119,7 +119,7 @@ async def insert_prepared(
     return [
         _job(args, options, row)
         if row.insertion == "inserted"
-        else _held(args, options, holders.get(row.job_id), row)
+        else _holder_job(args, options, holders.get(row.job_id), row)
         for args, (options, row) in zip(inputs, pairs, strict=True)
     ]
 
@@ -164,7 +164,7 @@ async def _holders(conn: Connection | Route, ids: set[int]) -> dict[int, Job[Any
     return {**states, **{job_id: job_from_row(row) for job_id, row in rows.items()}}
 
 
-def _held(
+def _holder_job(
     args: Any, options: Options, holder: Job[Any] | str | None, inserted: Inserted
 ) -> Job[Any]:
     """Return the holder, if possible with arguments of the type that the caller used."""

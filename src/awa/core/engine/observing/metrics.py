@@ -121,7 +121,7 @@ def claimed(queue: str, jobs: int, seconds: float) -> None:
     CLAIMED.add(jobs, queue)
 
 
-def holding(queue: str, attempts: int) -> None:
+def set_running(queue: str, attempts: int) -> None:
     """Set how many attempts of this queue are claimed and haven't ended."""
     RUNNING.set(attempts, queue)
 

@@ -89,12 +89,12 @@ class ClaimThrottle(NamedTuple):
 class Claimed(NamedTuple):
     """The result of a claim. `more` means that there were no jobs, but that another claim may find
     some at once. `locked` means that a later claim may find jobs without a notification, usually
-    because other sessions hold them now.
+    because other sessions have locked them.
     """
 
     jobs: list[ClaimedJob]
     more: bool
-    held: ClaimThrottle | None = None
+    throttle: ClaimThrottle | None = None
     locked: bool = False
 
 
@@ -159,8 +159,8 @@ def _read_rows(rows: Sequence[tuple[Any, ...]]) -> Claimed:
     if last["kind"] == "locked":
         return Claimed(jobs, more=False, locked=True)
     until_s = last["run_at_s"]
-    held = ClaimThrottle(last["kind"], None if until_s is None else until_s - last["claimed_at_s"])
-    return Claimed(jobs, more=False, held=held)
+    again_s = None if until_s is None else until_s - last["claimed_at_s"]
+    return Claimed(jobs, more=False, throttle=ClaimThrottle(last["kind"], again_s))
 
 
 async def _confirm(conn: Connection, runtime_id: UUID, job: ClaimedJob) -> None:

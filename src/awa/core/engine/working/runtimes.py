@@ -18,7 +18,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.engine.working.documents import documents
 from awa.core.paging import BY_TIME
 
-HELD_SCAN_MAX_ROWS: Final = 50_000
+RUNNING_SCAN_MAX_ROWS: Final = 50_000
 # A runtime is shown as stale after this time. By default, the leader declares it dead after twice
 # as long.
 STALE_AFTER_S: Final = 15.0
@@ -72,10 +72,10 @@ async def page(
         runtimes, next_cursor = BY_TIME.page(
             rows, limit, lambda row: (row["started_at"], row["id"])
         )
-        held, exact = await _held(conn, [row["id"] for row in runtimes], queue)
+        running, exact = await _running_jobs(conn, [row["id"] for row in runtimes], queue)
     for row in runtimes:
         row["stale"] = row["state"] == "alive" and row["heartbeat_age_s"] > stale_after_s
-        row["holds"] = held.get(row["id"], 0)
+        row["holds"] = running.get(row["id"], 0)
         row["holds_exact"] = exact
     return runtimes, next_cursor
 
@@ -95,17 +95,17 @@ def counts_query(stale_after_s: float) -> Query[Row]:
     return Query("monitoring/runtime_counts", {"stale_s": stale_after_s}, only)
 
 
-async def _held(
+async def _running_jobs(
     conn: Connection, ids: list[UUID], queue: str | None
 ) -> tuple[dict[UUID, int], bool]:
-    params = {"runtimes": ids, "looked_max": HELD_SCAN_MAX_ROWS}
-    held: dict[UUID, int] = {}
+    params = {"runtimes": ids, "looked_max": RUNNING_SCAN_MAX_ROWS}
+    running: dict[UUID, int] = {}
     scanned = 0
-    for row in await run.rows(conn, "engine/held", params):
+    for row in await run.rows(conn, "engine/running", params):
         if queue in (None, row["queue"]):
-            held[row["runtime_id"]] = held.get(row["runtime_id"], 0) + row["jobs"]
+            running[row["runtime_id"]] = running.get(row["runtime_id"], 0) + row["jobs"]
         scanned = row["looked"]
-    return held, scanned < HELD_SCAN_MAX_ROWS
+    return running, scanned < RUNNING_SCAN_MAX_ROWS
 
 
 class HeartbeatResult(NamedTuple):
