@@ -20,7 +20,7 @@ from awa.core.fleet.gather import as_databases
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import count, suspects, walk
 from awa.core.query.redaction.masking import Mask
-from awa.jobs import fleet
+from awa.jobs import fleet, listing
 from awa.jobs.causes.groups import count_by
 from awa.jobs.export import export_to
 from tests.batch.kinds.states import end
@@ -54,7 +54,7 @@ def without(operation):
 
 async def selected(conn, where):
     """Return the ids that a list finds, and check that the other ways to search agree."""
-    jobs = await fleet.jobs_for_program(conn, where, {}, limit=500, before_id=None)
+    jobs = await listing.jobs_for_program(conn, where, {}, limit=500, before_id=None)
     ids, job_filter, mask = sorted(job.id for job in jobs), JobFilter.parse(where), Mask.of(None)
     await export_to(as_databases(conn), file := BytesIO(), where, "ndjson")
     assert [orjson.loads(line)["id"] for line in file.getvalue().splitlines()] == ids

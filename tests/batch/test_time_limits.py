@@ -18,7 +18,7 @@ from awa.core.errors import TooSlow, ValidationError
 from awa.core.query.advising import history, listed_jobs, near_matches, remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.walk import next_range
-from awa.jobs import fleet
+from awa.jobs.listing import jobs_for_reader
 from awa.toolkit.cli.session import connections
 from tests.batch.kit import add_jobs, claim_jobs, operate, value
 from tests.fixtures.expiry import CANCELLED, expire
@@ -29,9 +29,7 @@ def listing(*values):
 
 
 def list_command(conn, *values, limit=20):
-    return fleet.jobs_for_reader(
-        conn, JobFilter.parse(listing(*values)), limit=limit, before_id=None
-    )
+    return jobs_for_reader(conn, JobFilter.parse(listing(*values)), limit=limit, before_id=None)
 
 
 async def expire_after_first_range(conn, places, below_id, rows):

@@ -42,6 +42,8 @@ from awa.core.tasks.prepare import Draft, NewJob, complete_options, prepare, pre
 from awa.core.tasks.task import Tasks
 from awa.core.units.formatting import exact_time, quantity
 from awa.jobs.any_connection import naming_missing_role, read_job
+from awa.toolkit import merge
+from awa.toolkit.fleet import takes_target
 
 _NOT_OPTIONS: Final = ("args", "task_options")
 _CANCELLED: Final = RecordedChange("cancelled")
@@ -484,3 +486,13 @@ async def cancel_by_unique_key(
         except (Conflict, NotFound):
             if await unique.holder(conn, key) == job_id:
                 raise
+
+
+@takes_target(merge.first)
+async def cancel_key_holder(
+    conn: Connection, key: NewJob, reason: str | None
+) -> tuple[Job[Any], list[str]]:
+    """Cancel the job that holds a unique key. Returns it, and the warnings for an operator."""
+    warnings: list[str] = []
+    job = await cancel_by_unique_key(conn, key, reason=reason, warn=warnings.extend)
+    return job, warnings

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from awa.core.engine.inserting.insert import insert_job, insert_jobs
     from awa.core.engine.inserting.task_keys import publish_keys
     from awa.core.query.filter import JobFilter
-    from awa.jobs import change, fleet, placeholders
+    from awa.jobs import change, listing, placeholders
     from awa.jobs.edit import edit_job_args
     from awa.jobs.export import export_to
 else:
@@ -48,7 +48,7 @@ else:
     insert_jobs = lazy.name("awa.core.engine.inserting.insert", "insert_jobs")
     JobFilter = lazy.name("awa.core.query.filter", "JobFilter")
     change = lazy.module("awa.jobs.change")
-    fleet = lazy.module("awa.jobs.fleet")
+    listing = lazy.module("awa.jobs.listing")
     placeholders = lazy.module("awa.jobs.placeholders")
 
 A = TypeVar("A")
@@ -365,7 +365,7 @@ class JobMethods(ClientBase):
         conditions = {"state": state, "kind": kind, "queue": queue, "tag": tag}
         fields = {name: value for name, value in conditions.items() if value is not None}
         JobFilter.parse(fields)  # invalid fields are reported without connecting
-        return await fleet.jobs_for_program(
+        return await listing.jobs_for_program(
             self._databases, filter, fields, limit=limit, before_id=before_id
         )
 

@@ -10,7 +10,7 @@ from awa.core.query.filter import JobFilter
 from awa.core.query.finding.causes import Cause, merged
 from awa.core.query.searching.filter_arguments import bulk_command
 from awa.core.units.formatting import counted
-from awa.jobs import fleet
+from awa.jobs.causes.failures import failure_causes
 from awa.toolkit.cli.output import Output, short_time
 from awa.toolkit.cli.search import complete_kind, complete_queue
 from awa.toolkit.cli.session import Session, run
@@ -38,7 +38,7 @@ def list_causes(
     JobFilter.parse(terms)  # invalid options are reported without connecting
 
     async def work(session: Session) -> None:
-        parts = await session.parts(fleet.failure_causes, queue=queue, kind=kind)
+        parts = await session.parts(failure_causes, queue=queue, kind=kind)
         out = session.out
         if out.as_json:
             for database_out, (groups, warnings) in parts:

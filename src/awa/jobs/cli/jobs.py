@@ -27,7 +27,7 @@ from awa.core.states import WAITING_STATES, JobState
 from awa.core.tasks.prepare import WORKFLOW_KEY
 from awa.core.units.formatting import attempts, brief, quantity, with_zone
 from awa.jobs import change as jobs_change
-from awa.jobs import fleet, listed_errors
+from awa.jobs import listed_errors
 from awa.jobs.causes.cli import count
 from awa.jobs.change import UniqueKey
 from awa.jobs.cli import edit, export, live_status
@@ -35,6 +35,7 @@ from awa.jobs.cli.causes import OnlyKind, OnlyQueue, list_causes
 from awa.jobs.cli.stored_jobs import UnneededYes
 from awa.jobs.cli.unique import UniqueBy, unique_opts
 from awa.jobs.edit import edit_job_args
+from awa.jobs.listing import Listing, jobs_for_reader
 from awa.jobs.step_results import without_hidden_steps
 from awa.toolkit.cli.activity import activity
 from awa.toolkit.cli.flags import Limit, Yes, with_flags
@@ -191,7 +192,7 @@ def list_jobs(
         async with activity(session.out, "Searching jobs"):
             job_filter = await session.call(operations.resolved, chosen)
             pages = await session.parts(
-                fleet.jobs_for_reader, job_filter, limit=limit, before_id=before_id
+                jobs_for_reader, job_filter, limit=limit, before_id=before_id
             )
         # With the same columns, the databases of a fleet share one table.
         lines = [
@@ -209,7 +210,7 @@ def list_jobs(
     run(context, work)
 
 
-def _lines(listing: fleet.Listing, job_filter: JobFilter) -> list[dict[str, Any]]:
+def _lines(listing: Listing, job_filter: JobFilter) -> list[dict[str, Any]]:
     return [
         {
             **job_line(job),
@@ -236,7 +237,7 @@ def _error_cells(job: Job[Any], job_filter: JobFilter) -> dict[str, str | None]:
 def _list(
     context: typer.Context,
     out: Output,
-    listing: fleet.Listing,
+    listing: Listing,
     job_filter: JobFilter,
     columns: list[Column],
     *,
@@ -341,7 +342,7 @@ def cancel(
 
     async def by_key(session: Session) -> None:
         key = jobs_change.key_of(arguments, {"kind": kind, "queue": queue, "unique_opts": opts})
-        for out, (job, warnings) in await session.parts(fleet.cancel_key_holder, key, reason):
+        for out, (job, warnings) in await session.parts(jobs_change.cancel_key_holder, key, reason):
             out.result(remarks.added(job_document(job), warnings), f"Job {job.id} is {job.state}.")
 
     if job_id is None:
