@@ -122,7 +122,8 @@ async def test_cancelling_many_jobs_has_the_same_result_as_changing_them(conn: C
     ids += await add_jobs(conn, 3, concurrency_key="k", concurrency_limit=1)
     await conn.execute("UPDATE awa.ready_entries SET attempt = 2 WHERE job_id = %s", [ids[1]])
     seen = []
-    for function, how in (("cancel_many", "'x'"), ("change_jobs", "ARRAY[awa.cancellation('x')]")):
+    changes = "ARRAY[jsonb_build_object('state', 'cancelled', 'error', awa.cancel_error('x'))]"
+    for function, how in (("cancel_many", "'x'"), ("change_jobs", changes)):
         async with conn.transaction(force_rollback=True):
             results = await rows(
                 conn,

@@ -107,35 +107,3 @@ RETURNS jsonb LANGUAGE sql VOLATILE
     RETURN jsonb_strip_nulls(jsonb_build_object(
         'state', CASE WHEN p_run_at > clock_timestamp() THEN 'scheduled' ELSE 'available' END,
         'attempt', 0, 'run_at', p_run_at, 'queue', p_queue, 'priority', p_priority));
-
-CREATE OR REPLACE FUNCTION awa.cancellation(p_reason text) RETURNS jsonb
-LANGUAGE sql IMMUTABLE
-    RETURN jsonb_build_object('state', 'cancelled', 'error', awa.cancel_error(p_reason));
-
--- A call of awa.finish that waits for the migration continues with its body of schema version 31.
-CREATE OR REPLACE FUNCTION awa.finish_variously(
-    p_txid xid8, p_runtime uuid, p_lanes int[], p_claim_nos bigint[], p_seqs bigint[],
-    p_outcomes text[], p_delays_s float8[], p_errors jsonb[], p_metadata jsonb[],
-    p_callbacks uuid[])
-RETURNS TABLE (lane_seq bigint, state text)
-LANGUAGE sql VOLATILE AS $$
-    SELECT * FROM awa.finish_with_outcomes($1, $2, $3, $4, $5, $6, $7, $8, $9, $10);
-$$;
-
--- A call of awa.finish_with_outcomes that waits for the migration continues with its body of schema
--- version 40.
-CREATE OR REPLACE FUNCTION awa.values_after_attempt(
-    p_outcome text, p_error jsonb, p_new_metadata jsonb,
-    p_attempt int, p_runtime uuid, p_claimed_at timestamptz, p_ended_at timestamptz,
-    p_max_attempts smallint, p_unique_key bytea, p_errors jsonb, p_metadata jsonb,
-    p_saved awa.attempts)
-RETURNS TABLE (outcome awa.attempt_outcome, allowed int, new_errors jsonb, merged jsonb,
-               dlq_reason text)
-LANGUAGE sql STABLE AS $$
-    SELECT v.outcome, v.allowed, e.errors, m.metadata,
-           CASE WHEN p_outcome = 'retried' THEN 'attempts_exhausted' ELSE 'terminal_error' END
-      FROM awa.final_outcome(p_outcome, p_error, p_attempt, p_max_attempts, p_unique_key,
-                             coalesce(p_new_metadata, p_saved.metadata) IS NOT NULL) v,
-           awa.errors_after(p_errors, p_error, p_attempt, p_runtime, p_claimed_at, p_ended_at) e,
-           awa.metadata_after(p_saved.lane_seq, p_saved.claim_no, p_metadata, p_new_metadata) m;
-$$;
