@@ -85,7 +85,7 @@ if TYPE_CHECKING:
     from awa.core.tasks.prepare import Draft as FollowUp
     from awa.core.tasks.task import CallNext, JobEvent, TaskOptions
     from awa.core.telemetry.metrics import registry as metrics_registry
-    from awa.jobs.client import Transaction
+    from awa.jobs.client.transaction import Transaction
     from awa.workflows.calls.gather import first, gather
     from awa.workflows.calls.markers import OnCancel, continue_as_new, on_cancel, patched
     from awa.workflows.calls.steps import step
@@ -140,7 +140,7 @@ else:
             "awa.core.tasks.prepare": ["Draft", "Draft as FollowUp"],
             "awa.core.tasks.task": ["CallNext", "JobEvent", "TaskOptions"],
             "awa.core.telemetry.metrics": ["registry as metrics_registry"],
-            "awa.jobs.client": ["Transaction"],
+            "awa.jobs.client.transaction": ["Transaction"],
             "awa.workflows.calls.gather": ["first", "gather"],
             "awa.workflows.calls.markers": ["OnCancel", "continue_as_new", "on_cancel", "patched"],
             "awa.workflows.calls.steps": ["step"],

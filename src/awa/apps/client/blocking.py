@@ -20,7 +20,7 @@ from awa.batch.rows import BulkPreview, Operation
 from awa.core import context, lazy
 from awa.core.tasks import draft_connections
 from awa.core.tasks.named_connection import InsertRequest
-from awa.jobs.client import Transaction as AsyncTransaction
+from awa.jobs.client.transaction import Transaction as AsyncTransaction
 from awa.toolkit.portal import Portal
 
 if TYPE_CHECKING:

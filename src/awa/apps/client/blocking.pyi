@@ -37,8 +37,8 @@ from awa.cron.service import CronJob
 from awa.dead_letters.service import DeadLetter, Depth, DlqSetting
 from awa.jobs.causes.groups import Group
 from awa.jobs.causes.why import Explanation
-from awa.jobs.client import A
-from awa.jobs.client import Transaction as AsyncTransaction
+from awa.jobs.client.enqueueing import A
+from awa.jobs.client.transaction import Transaction as AsyncTransaction
 from awa.monitoring.client import Health
 from awa.queues.service import Limit, QueueSettings, QueueStats
 from awa.releases.service import Release

@@ -28,7 +28,7 @@ from awa.core.units.times import in_seconds
 from awa.cron.client import CronMethods
 from awa.dead_letters.client import DeadLetterMethods
 from awa.jobs.causes.client import CauseMethods
-from awa.jobs.client import Transaction
+from awa.jobs.client.transaction import Transaction
 from awa.jobs.results import ResultMethods
 from awa.monitoring.client import MonitoringMethods
 from awa.queues.client import QueueMethods

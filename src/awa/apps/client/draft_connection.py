@@ -15,7 +15,7 @@ from awa.core.errors import Conflict
 from awa.core.logs import Log
 from awa.core.options import check_options
 from awa.core.tasks.named_connection import InsertRequest
-from awa.jobs.client import Transaction
+from awa.jobs.client.transaction import Transaction
 
 log = Log("awa.node")
 

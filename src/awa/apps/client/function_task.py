@@ -31,7 +31,8 @@ from awa.core.tasks import draft_connections
 from awa.core.tasks.named_connection import InsertRequest
 from awa.core.tasks.prepare import Call, Draft, Draftable, at_position, draft_call
 from awa.core.tasks.task import Task
-from awa.jobs.client import JobMethods, Transaction
+from awa.jobs.client import JobMethods
+from awa.jobs.client.transaction import Transaction
 from awa.toolkit.connector import Scope
 
 if TYPE_CHECKING:

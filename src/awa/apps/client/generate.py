@@ -17,7 +17,7 @@ from typing import Any, Final, get_overloads
 from awa.apps.client.blocking import Client, public_methods
 from awa.apps.client.client import AsyncClient
 from awa.batch.client.bulk import template
-from awa.jobs.client import Transaction
+from awa.jobs.client.transaction import Transaction
 
 STUB: Final = Path(__file__).with_name("blocking.pyi")
 
@@ -30,7 +30,7 @@ from types import TracebackType
 from typing import Any, Self
 from awa.apps.client.client import AsyncClient
 from awa.toolkit.portal import Portal
-from awa.jobs.client import Transaction as AsyncTransaction
+from awa.jobs.client.transaction import Transaction as AsyncTransaction
 from awa.batch.client.bulk.methods import Bulk
 from awa.batch.rows import BulkPreview
 {imports}

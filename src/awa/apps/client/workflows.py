@@ -14,7 +14,7 @@ from awa.core.arguments.wrappers import refuse_method
 from awa.core.context import CURRENT_REPLAY
 from awa.core.job import Job
 from awa.core.tasks.task import TaskOptions
-from awa.jobs.client import Transaction
+from awa.jobs.client.transaction import Transaction
 from awa.toolkit.fleet import in_job_database
 from awa.workflows.definition import STEPS_MAX, VALUES_MAX_BYTES, NewCalls, Workflow
 

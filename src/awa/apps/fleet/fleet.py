@@ -50,7 +50,7 @@ from awa.core.tasks.task import UnknownArgs
 from awa.cron import dynamic
 from awa.cron.schedule import Schedule
 from awa.cron.service import CronJob
-from awa.jobs.client import Transaction
+from awa.jobs.client.transaction import Transaction
 from awa.monitoring.client import Health
 from awa.toolkit.fleet import log_gaps
 from awa.toolkit.merge import values

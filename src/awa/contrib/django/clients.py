@@ -35,7 +35,7 @@ from awa.contrib.django.threads import has_orm_thread
 from awa.core.context import CURRENT_REPLAY
 from awa.core.db.run import Connection
 from awa.core.job import Job
-from awa.jobs.client import Transaction
+from awa.jobs.client.transaction import Transaction
 from awa.toolkit.connector import Connector, Scope
 
 __all__ = ["DjangoClient", "backends", "connection_string", "main_database", "make_client"]

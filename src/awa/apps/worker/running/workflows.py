@@ -26,7 +26,7 @@ from awa.core.errors import AwaError
 from awa.core.logs import Log
 from awa.core.tasks.prepare import WORKFLOW_KEY
 from awa.core.tasks.task import Tasks
-from awa.jobs.client import Transaction
+from awa.jobs.client.transaction import Transaction
 
 log = Log("awa.worker")
 
