@@ -634,7 +634,7 @@ CREATE TABLE awa.rule_values (
     counted_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     turn_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     first_wave integer DEFAULT 5 NOT NULL,
-    is_flood boolean DEFAULT true NOT NULL,
+    is_beside_flood boolean,
     first_backlog integer,
     CONSTRAINT rule_values_state_check CHECK ((state = ANY (ARRAY['noisy'::text, 'limited'::text, 'open'::text, 'recovering'::text, 'overdue'::text, 'closed'::text])))
 )
@@ -2875,7 +2875,7 @@ CREATE TRIGGER timeline AFTER INSERT ON awa.job_changes FOR EACH ROW EXECUTE FUN
 CREATE TRIGGER timeline AFTER INSERT OR DELETE OR UPDATE ON awa.queue_meta FOR EACH ROW EXECUTE FUNCTION awa.add_queue_events();
 CREATE TRIGGER timeline AFTER INSERT OR DELETE OR UPDATE OF paused_at ON awa.releases FOR EACH ROW EXECUTE FUNCTION awa.add_release_event();
 CREATE TRIGGER timeline AFTER INSERT ON awa.rule_events FOR EACH ROW EXECUTE FUNCTION awa.add_rule_event();
-CREATE TRIGGER timeline AFTER INSERT OR DELETE OR UPDATE OF state, is_flood ON awa.rule_values FOR EACH ROW EXECUTE FUNCTION awa.add_value_event();
+CREATE TRIGGER timeline AFTER INSERT OR DELETE OR UPDATE OF state, is_beside_flood ON awa.rule_values FOR EACH ROW EXECUTE FUNCTION awa.add_value_event();
 CREATE TRIGGER timeline AFTER UPDATE OF state ON awa.runtimes FOR EACH ROW WHEN (((old.state = 'alive'::text) AND (new.state = 'dead'::text))) EXECUTE FUNCTION awa.add_crash_event();
 CREATE TRIGGER wake_leader AFTER UPDATE OF released_at ON awa.batch_operation_holds FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
 CREATE TRIGGER wake_leader AFTER INSERT OR UPDATE OF state, priority, not_before ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.wake_leader();
