@@ -24,7 +24,9 @@ TINY_FLOODS = (
     Rewrite("rules/held_ranges", "ranges_max constant int := 500", "ranges_max int := 2"),
     Rewrite("rules/held_ranges", "front_rows constant int := 250", "front_rows int := 1"),
     Rewrite("rules/held_ranges", "rest_s constant float8 := 0.25", "rest_s float8 := 0"),
-    Rewrite("rules/claim_under_rules", "is_search := false;", "is_search := true;"),
+    Rewrite(
+        "rules/claim_under_rules", "seeks_flood boolean := false", "seeks_flood boolean := true"
+    ),
 )
 
 

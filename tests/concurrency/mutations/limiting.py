@@ -56,7 +56,7 @@ MUTATIONS = (
     ),
     Mutation(
         "the claim times of a limited queue increase",
-        (Rewrite("claiming/claim", "        claim_time := clock_timestamp();", "        "),),
+        (Rewrite("claiming/queue_limits", "plan.claimed_at := clock_timestamp();", ""),),
         test_queue_limits.test_claim_times_of_a_lane_increase_with_their_claim_numbers,
     ),
     Mutation(

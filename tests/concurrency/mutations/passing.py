@@ -96,7 +96,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a claim that passes a flood tells the worker when to return",
-        (Rewrite(CLAIM, "least(lane_again_s, flood.again_s)", "NULL"),),
+        (Rewrite(CLAIM, "claimable.again_s", "NULL"),),
         partial(floods.test_claims_leave_a_flood_to_its_operation, state="running"),
     ),
     Mutation(
@@ -116,7 +116,7 @@ MUTATIONS = (
     ),
     Mutation(
         "rules apply to the jobs between the ranges",
-        (Rewrite(CLAIM, "p_ruled => true", "p_ruled => among IS NULL"),),
+        (Rewrite(CLAIM, "p_ruled => true", "p_ruled => claimable.among IS NULL"),),
         floods.test_job_that_is_held_after_the_reading_doesnt_start,
     ),
     Mutation(
@@ -205,7 +205,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a limit lets nothing through while its flood is being read",
-        (Rewrite(CLAIM, "EXIT WHEN is_reading AND has_held;", ""),),
+        (Rewrite(CLAIM, "EXIT WHEN progress.is_reading AND limit_holds_jobs;", ""),),
         floods.test_limit_lets_nothing_through_while_its_flood_is_being_read,
     ),
     Mutation(
@@ -219,7 +219,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a claim reads on behind locked jobs",
-        (Rewrite(CLAIM, "EXIT WHEN read_to IS NULL OR lane_limit = 0;", "EXIT;"),),
+        (Rewrite(CLAIM, "EXIT WHEN claimable.next_seq IS NULL OR p_wanted = 0;", "EXIT;"),),
         floods.test_claim_reads_on_behind_locked_jobs,
     ),
     Mutation(

@@ -97,7 +97,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a claim gives no turns while another has the lane",
-        (Rewrite("rules/claim_under_rules", "NOT is_busy AND", ""),),
+        (Rewrite("rules/let_through", "NOT p_progress.is_busy AND", ""),),
         values.test_noisy_jobs_dont_pass_those_of_a_lane_that_another_claim_has,
     ),
     Mutation(

@@ -10,7 +10,7 @@ KINDS = "claiming/own_kinds"
 MUTATIONS = (
     Mutation(
         "a claim for some kinds takes no others",
-        (Rewrite(CLAIM, "coalesce(among, own)", "among"),),
+        (Rewrite(CLAIM, "p_among => claimable.among", "p_among => NULL"),),
         races.test_passed_jobs_are_claimed_once_by_their_own_worker,
     ),
     Mutation(
@@ -25,7 +25,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a claim for some kinds sees the jobs that it has taken back",
-        (Rewrite("claiming/claim", "taken_back = 0 AND", ""),),
+        (Rewrite(KINDS, "taken_back > 0 OR", ""),),
         races.test_claim_takes_the_jobs_that_another_application_has_returned,
     ),
     Mutation(

@@ -198,7 +198,8 @@ END $$;
 -- moves: available (held) -> available
 -- index: deferred_jobs_held_by_value, the indexes of awa.running_by_value and awa.admit_jobs
 -- bound: p_room jobs of each value
--- params: the rule; the others as for awa.release_for_claim
+-- params: the rule; the queue; the claim's free slots and its start; whether no waiting job is left
+--         in the lanes
 -- If the jobs that a value got earlier in this claim haven't started, another rule has held them,
 -- and the slots go to the other values.
 CREATE OR REPLACE FUNCTION awa.give_turns(p_rule uuid, p_queue text, p_room int,

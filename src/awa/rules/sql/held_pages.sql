@@ -11,8 +11,9 @@
 --          nothing more; the holders, and their digest if there are new ones
 -- A page has a flood if rules hold 250 of its jobs. Holders with a small share are left to the
 -- sweep: the sooner a holder is done with its jobs, the sooner it makes all ranges void.
+DROP FUNCTION IF EXISTS awa.read_held;
 CREATE OR REPLACE FUNCTION awa.read_held(
-    p_lane awa.lanes, p_held awa.held_ranges, p_among int8multirange, p_rows int,
+    p_lane awa.lanes, p_held awa.held_ranges, p_to_read int8multirange, p_rows int,
     p_is_exact boolean, p_may_add boolean,
     OUT ranges int8multirange, OUT first_held bigint, OUT others bigint, OUT next_seq bigint,
     OUT is_last boolean, OUT rules uuid[], OUT keys bigint[], OUT digest text)
@@ -20,7 +21,7 @@ LANGUAGE plpgsql VOLATILE SET enable_hashjoin = on AS $$
 DECLARE
     flood_min_jobs constant int := 250;
     holder_min_share constant float8 := 0.01;
-    span constant int8multirange := awa.unclaimed_among(p_lane.lane_id, p_among);
+    span constant int8multirange := awa.unclaimed_among(p_lane.lane_id, p_to_read);
     other_seqs int8multirange;
     walked bigint;
     added_rules uuid[];

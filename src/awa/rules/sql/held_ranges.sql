@@ -16,18 +16,12 @@
 -- Returns the positions among which a claim may take jobs, and renews the lane's held ranges.
 -- index: held_ranges primary key, and the indexes of the functions below
 -- bound: one review, one page, and further pages for about 0.1 s
--- params:
---   p_from         the first position to read
---   p_wanted       how many jobs the claim needs
---   p_is_search    whether the claim has met held jobs, so that a new flood may follow
--- returns:
---   among          null if the lane has no held ranges, and empty if another session has the lane
---   next_seq       the first position that wasn't read, if there may be more jobs to find at once
---   again_s        when another claim is worthwhile
---   is_unfinished  whether the next claim has to read on, for lack of time or of the lane's lock
+-- params: as awa.claimable_positions
+-- returns: only nulls if the lane has no held ranges, and no positions if another session has it
+DROP FUNCTION IF EXISTS awa.pass_held, awa.read_ahead;
 CREATE OR REPLACE FUNCTION awa.pass_held(
-    p_lane awa.lanes, p_from bigint, p_wanted int, p_is_search boolean,
-    OUT among int8multirange, OUT next_seq bigint, OUT again_s float8, OUT is_unfinished boolean)
+    p_lane awa.lanes, p_from bigint, p_wanted int, p_seeks_flood boolean,
+    OUT claimable awa.claimable)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     rest_s constant float8 := 0.25;
@@ -35,8 +29,9 @@ DECLARE
     ahead record;
 BEGIN
     IF NOT awa.take_lock(awa.lane_lock(), p_lane.lane_id) THEN
-        among := '{}';
-        is_unfinished := true;
+        claimable.among := '{}';
+        claimable.passes := 'held';
+        claimable.is_unfinished := true;
         RETURN;
     END IF;
     held := awa.valid_ranges(p_lane);
@@ -44,8 +39,8 @@ BEGIN
        AND (abs(extract(epoch FROM clock_timestamp() - held.rested_at)) < rest_s) IS NOT TRUE THEN
         held := awa.review_front(p_lane, held);
     END IF;
-    IF p_is_search OR NOT isempty(held.seqs) THEN
-        ahead := awa.read_ahead(p_lane, held, p_from, p_wanted, p_is_search);
+    IF p_seeks_flood OR NOT isempty(held.seqs) THEN
+        ahead := awa.read_ahead(p_lane, held, p_from, p_wanted, p_seeks_flood);
         held := ahead.held;
     END IF;
     PERFORM awa.pause_point('rules.after_reading_ahead');
@@ -53,11 +48,11 @@ BEGIN
         DELETE FROM awa.held_ranges stored WHERE stored.lane_id = p_lane.lane_id;
         RETURN;
     END IF;
-    is_unfinished := ahead.stop = 'time';
+    claimable.is_unfinished := ahead.stop = 'time';
     -- Finding the flood's end is more urgent than a review, unless a limit needs more parked jobs.
-    IF is_unfinished AND NOT EXISTS (SELECT FROM awa.rules rule
-                                      WHERE rule.id = ANY (held.rules) AND rule.action = 'limit')
-    THEN
+    IF claimable.is_unfinished
+       AND NOT EXISTS (SELECT FROM awa.rules rule
+                        WHERE rule.id = ANY (held.rules) AND rule.action = 'limit') THEN
         held.rested_at := clock_timestamp();
     END IF;
     INSERT INTO awa.held_ranges VALUES (held.*)
@@ -65,9 +60,11 @@ BEGIN
        SET seqs = excluded.seqs, rules = excluded.rules, keys = excluded.keys,
            digest = excluded.digest, seen = excluded.seen, rested_at = excluded.rested_at;
     -- Jobs that weren't read are left out too. The claim would park a held one ahead of its turn.
-    among := int8multirange(int8range(0, ahead.next_seq)) - held.seqs;
-    next_seq := CASE WHEN ahead.stop = 'enough' THEN ahead.next_seq END;
-    again_s := CASE WHEN is_unfinished OR held.rested_at IS NULL THEN 0 ELSE rest_s END;
+    claimable.among := int8multirange(int8range(0, ahead.next_seq)) - held.seqs;
+    claimable.passes := 'held';
+    claimable.next_seq := CASE WHEN ahead.stop = 'enough' THEN ahead.next_seq END;
+    claimable.again_s := CASE WHEN claimable.is_unfinished OR held.rested_at IS NULL THEN 0
+                              ELSE rest_s END;
 END $$;
 
 -- Returns the stored ranges of a lane without late jobs, or no ranges if they are void.
@@ -121,17 +118,19 @@ END $$;
 -- params: as awa.pass_held
 -- The jobs that start between the ranges split the pending positions, which each claim writes again.
 CREATE OR REPLACE FUNCTION awa.read_ahead(
-    p_lane awa.lanes, INOUT held awa.held_ranges, p_from bigint, p_wanted int, p_is_search boolean,
-    OUT next_seq bigint, OUT stop text)
+    p_lane awa.lanes, INOUT held awa.held_ranges, p_from bigint, p_wanted int,
+    p_seeks_flood boolean, OUT next_seq bigint, OUT stop text)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     ranges_max constant int := 500;
     search_rows constant int := 500;
     page_max_rows constant int := 20000;
+    page_max_growth constant int := 8;
+    reading_max constant interval := interval '0.1 s';
+    until constant timestamptz := clock_timestamp() + reading_max;
     is_first boolean := true;
-    until constant timestamptz := clock_timestamp() + interval '0.1 s';
     page_rows int := greatest(least(2 * p_wanted::bigint + 16, page_max_rows),
-                              CASE WHEN p_is_search THEN search_rows END);
+                              CASE WHEN p_seeks_flood THEN search_rows END);
     began timestamptz;
     page record;
     excess bigint;  -- the start of the first range beyond the limit
@@ -162,7 +161,7 @@ BEGIN
         held.seqs := held.seqs * int8multirange(int8range(NULL, excess));
         next_seq := least(next_seq, excess);
         -- The next page takes about the time that is left.
-        page_rows := least(page_max_rows, page_rows * greatest(1, least(8,
+        page_rows := least(page_max_rows, page_rows * greatest(1, least(page_max_growth,
             left_s / greatest(extract(epoch FROM clock_timestamp() - began), 1e-6))));
     END LOOP;
 END $$;

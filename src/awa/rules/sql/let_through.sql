@@ -44,38 +44,43 @@ END $$;
 
 -- Releases held jobs for a claim that has gone through its lanes. Returns the turn lanes from which
 -- it should claim now (null: none), and the seconds until another claim is worthwhile.
--- params: the queue; the claim's limit, its free slots (null: other jobs may wait) and its start;
---         whether no waiting job is left in the lanes; how often it has called this function;
---         the kinds that it takes (null: all)
-DROP FUNCTION IF EXISTS awa.release_for_claim(text, int, int, timestamptz, boolean, int);
+DROP FUNCTION IF EXISTS awa.release_for_claim(text, int, int, timestamptz, boolean, int),
+    awa.release_for_claim(text, int, int, timestamptz, boolean, int, text[]);
 CREATE OR REPLACE FUNCTION awa.release_for_claim(
-    p_queue text, p_limit int, p_room int, p_claimed_at timestamptz, p_is_clear boolean,
-    p_round int, p_kinds text[], OUT lanes awa.lanes[], OUT again_s float8)
+    p_plan awa.claim_plan, p_progress awa.claim_progress, p_round int,
+    OUT lanes awa.lanes[], OUT again_s float8)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     retry_s constant float8 := 0.005;
+    -- The claim's free slots, or null if other jobs may be waiting for them
+    room constant int := CASE WHEN p_progress.jobs = p_plan.max_jobs
+                                OR (NOT p_progress.is_busy AND p_progress.has_more IS NOT TRUE)
+                              THEN p_plan.max_jobs - p_progress.jobs END;
+    -- Whether no waiting job is left in the lanes
+    is_clear constant boolean := p_progress.has_more IS FALSE AND p_progress.sweeps_left >= 0;
     has_released boolean := false;
     rule uuid;
 BEGIN
     IF p_round = 0 THEN
-        again_s := awa.let_through(p_queue, p_limit, p_kinds);
-        has_released := again_s = 0 AND p_room > 0;
+        again_s := awa.let_through(p_plan.queue, p_plan.max_jobs, p_plan.kinds);
+        has_released := again_s = 0 AND room > 0;
     END IF;
     FOR rule IN SELECT active.id FROM awa.active_rules active
                  WHERE CASE WHEN active.action = 'fair' AND NOT awa.observes(active.spec)
-                            THEN awa.is_holding(active.id, NULL, p_queue) END ORDER BY random() LOOP
+                            THEN awa.is_holding(active.id, NULL, p_plan.queue) END
+                 ORDER BY random() LOOP
         EXIT WHEN has_released;
-        IF p_room > 0 THEN
-            has_released := awa.give_turns(rule, p_queue, p_room, p_claimed_at, p_is_clear);
-        ELSIF p_room = 0 AND p_round = 0 THEN
-            PERFORM awa.feed_starved(rule, p_queue);
+        IF room > 0 THEN
+            has_released := awa.give_turns(rule, p_plan.queue, room, p_plan.claimed_at, is_clear);
+        ELSIF room = 0 AND p_round = 0 THEN
+            PERFORM awa.feed_starved(rule, p_plan.queue);
         END IF;
         IF NOT has_released THEN again_s := least(again_s, retry_s); END IF;
     END LOOP;
     IF has_released THEN
         again_s := 0;
         lanes := ARRAY(SELECT lane FROM awa.lanes lane
-                        WHERE lane.queue = p_queue AND lane.copy = awa.turn_copy()
+                        WHERE lane.queue = p_plan.queue AND lane.copy = awa.turn_copy()
                         ORDER BY lane.priority);
     END IF;
 END $$;

@@ -26,31 +26,21 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bit
 SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
     is_marked constant boolean := awa.mark_transaction(p_runtime);
-    claim_time timestamptz := clock_timestamp();
+    began constant timestamptz := clock_timestamp();
+    plan awa.claim_plan;         -- see migrations/0057_claim_plans.sql
 
     -- The queue
-    lanes awa.lanes[];
     has_rules boolean;
     has_paused_release boolean;  -- any release, not necessarily the caller's
-    may_bypass boolean;          -- whether a lane's advisory lock may have been replaced
     is_paused boolean;
     is_limited boolean;
-    has_rate boolean;
-    queue_limit record;
-    taken_back int;
 
     -- The loop over its lanes
-    lane_order record;
-    aged_lanes int;              -- how many of the next lanes come first because they have aged
-    aged_share int;              -- how many jobs those lanes get together
     lane awa.lanes;
-    lane_limit int;
-    lane_claim record;
-
-    -- The result
+    wanted int;
+    taken record;
     claimed_count int;
     has_more boolean;            -- true, false or null, like o_more of awa.claim_lane
-    note awa.claimed_job;        -- has a kind if a queue limit has reduced this claim
 BEGIN
     -- 1. Read the queue's lanes and settings. The tables are locked first, so that
     -- awa.confirm_rule and awa.bypass_foreign_locks can wait for this claim.
@@ -62,21 +52,24 @@ BEGIN
            settings.paused,
            coalesce(settings.max_running, settings.rate_limit) IS NOT NULL,
            settings.rate_limit IS NOT NULL,
-           0, false  -- initial values, which saves two assignments
-      INTO lanes,
+           -- Initial values, which saves an assignment for each
+           p_queue, p_runtime, p_limit, began, make_interval(secs => p_deadline_s),
+           0, false
+      INTO plan.lanes,
            has_rules,
            has_paused_release,
-           may_bypass,
+           plan.may_bypass,
            is_paused,
            is_limited,
-           has_rate,
+           plan.has_rate,
+           plan.queue, plan.runtime, plan.max_jobs, plan.claimed_at, plan.deadline,
            claimed_count, has_more
       FROM (SELECT) single_row  -- a queue needn't have settings
       LEFT JOIN awa.queue_meta settings ON settings.queue = p_queue;
 
-    -- 2. Handle pauses, limits, priorities and rules. The outer condition repeats the inner ones,
-    -- so that a plain queue evaluates only one expression before its job starts.
-    IF is_paused OR has_paused_release OR is_limited OR has_rules OR cardinality(lanes) > 1
+    -- 2. Handle pauses, limits, priorities, kinds and rules. The outer condition repeats the inner
+    -- ones, so that a plain queue evaluates only one expression before its job starts.
+    IF is_paused OR has_paused_release OR is_limited OR has_rules OR cardinality(plan.lanes) > 1
        OR p_kinds IS NOT NULL OR current_setting('transaction_isolation') <> 'read committed' THEN
         IF current_setting('transaction_isolation') <> 'read committed' THEN
             PERFORM awa.require_read_committed();
@@ -86,61 +79,49 @@ BEGIN
             RETURN;
         END IF;
         IF is_limited THEN
-            queue_limit := awa.limit_claim(p_queue, p_limit);
-            p_limit := queue_limit.allowed;
-            claim_time := clock_timestamp();  -- keeps the claim times of a limited queue in order
-            note.kind := queue_limit.held;
-            note.claimed_at := claim_time;
-            note.run_at := claim_time + make_interval(secs => queue_limit.again_s);
+            plan := awa.limit_claim(plan);
         END IF;
-        IF cardinality(lanes) > 1 THEN
-            lane_order := awa.order_lanes(lanes, p_limit);
-            lanes := lane_order.lanes;
-            aged_lanes := lane_order.aged_lanes;
-            aged_share := lane_order.aged_share;
+        IF cardinality(plan.lanes) > 1 THEN
+            plan := awa.order_lanes(plan);
         END IF;
-        -- The loop for rules also passes the jobs of other kinds, and sees those that this
-        -- transaction has put back. Without either, it isn't needed, unless rules change
-        -- which jobs come next.
         IF p_kinds IS NOT NULL THEN
-            taken_back := awa.take_back_returned(p_queue, p_kinds, p_limit);
-            IF taken_back = 0 AND NOT has_rules AND awa.has_only_kinds(lanes, p_kinds, p_limit) THEN
-                p_kinds := NULL;
-            END IF;
+            plan.kinds := awa.kinds_to_search(plan, p_kinds, has_rules);
+            plan.read_to := p_read_to;
         END IF;
-        IF has_rules OR p_kinds IS NOT NULL THEN
-            IF p_kinds IS NOT NULL
+        -- Rules that only observe don't change which jobs come next.
+        IF has_rules OR plan.kinds IS NOT NULL THEN
+            IF plan.kinds IS NOT NULL
                OR EXISTS (SELECT FROM awa.enforced_rules r
                            WHERE r.queues IS NULL OR p_queue = ANY (r.queues)) THEN
-                RETURN QUERY SELECT * FROM awa.claim_under_rules(
-                    p_queue, p_limit, p_runtime, claim_time, p_deadline_s, has_rate, may_bypass,
-                    lanes, aged_lanes, aged_share, note, p_kinds, p_read_to);
+                RETURN QUERY SELECT * FROM awa.claim_under_rules(plan);
                 -- That function has done phases 3 and 5, so skip them.
-                lanes := '{}';
-                note := NULL;
+                plan.lanes := '{}';
+                plan.note := NULL;
             END IF;
         END IF;
     END IF;
 
-    -- 3. Claim from each lane in turn, until the limit is reached.
-    FOREACH lane IN ARRAY lanes LOOP
-        lane_limit := CASE WHEN aged_lanes > 0 THEN aged_share ELSE p_limit END - claimed_count;
-        aged_lanes := aged_lanes - 1;
-        CONTINUE WHEN lane_limit <= 0;
-        lane_claim := awa.claim_lane(
-            p_runtime, lane.lane_id, lane_limit, claim_time,
-            p_deadline_at => claim_time + make_interval(secs => p_deadline_s),
-            p_ruled => false, p_has_rate => has_rate, p_may_bypass => may_bypass);
-        has_more := has_more OR lane_claim.o_more;
-        CONTINUE WHEN lane_claim.o_jobs = 0;
-        claimed_count := claimed_count + lane_claim.o_jobs;
+    -- 3. Claim from each lane in turn, until the limit is reached. This is awa.claim_round without
+    -- rules, and without its calls, which would slow every plain claim.
+    FOREACH lane IN ARRAY plan.lanes LOOP
+        wanted := CASE WHEN plan.aged_lanes > 0 THEN plan.aged_share ELSE plan.max_jobs END
+                  - claimed_count;
+        plan.aged_lanes := plan.aged_lanes - 1;
+        CONTINUE WHEN wanted <= 0;
+        taken := awa.claim_lane(
+            p_runtime, lane.lane_id, wanted, plan.claimed_at,
+            p_deadline_at => plan.claimed_at + plan.deadline,
+            p_ruled => false, p_has_rate => plan.has_rate, p_may_bypass => plan.may_bypass);
+        has_more := has_more OR taken.o_more;
+        CONTINUE WHEN taken.o_jobs = 0;
+        claimed_count := claimed_count + taken.o_jobs;
         -- Expired jobs don't count towards the rate, so the next claim needn't wait.
-        IF lane_claim.o_expired > 0 AND note.kind = 'rate' THEN
-            note.run_at := claim_time;
+        IF taken.o_expired > 0 AND (plan.note).kind = 'rate' THEN
+            plan.note.run_at := plan.claimed_at;
         END IF;
         RETURN QUERY SELECT * FROM awa.claimed_jobs(
-            lane.lane_id, p_queue, lane.priority, lane_claim.o_claim_no, lane_claim.o_seqs,
-            lane_claim.o_slot, claim_time, claim_time + make_interval(secs => p_deadline_s));
+            lane.lane_id, p_queue, lane.priority, taken.o_claim_no, taken.o_seqs, taken.o_slot,
+            plan.claimed_at, plan.claimed_at + plan.deadline);
     END LOOP;
 
     -- 4. Check that the runtime is alive, in a new statement after this transaction has its ID. A
@@ -155,9 +136,8 @@ BEGIN
     END IF;
 
     -- 5. If jobs may be left, tell the worker when to claim again.
-    IF note.kind IS NOT NULL OR (claimed_count < p_limit AND has_more IS NOT FALSE) THEN
-        RETURN QUERY SELECT * FROM awa.claim_note(note, p_limit, claimed_count, has_more, NULL,
-                                                  claim_time);
+    IF (plan.note).kind IS NOT NULL OR (claimed_count < plan.max_jobs AND has_more IS NOT FALSE) THEN
+        RETURN QUERY SELECT * FROM awa.claim_note(plan, claimed_count, has_more, p_again_s => NULL);
     END IF;
 END $$;
 
@@ -193,24 +173,27 @@ BEGIN
 END $$;
 
 -- Returns the last row of awa.claim, which tells the worker when to claim again, or no row.
--- params: the note of a queue limit (no kind: none applied); the jobs allowed and claimed; o_more
---         of awa.claim_lane; the seconds until rules may release jobs; the time of the claim
+-- params: the plan; the number of claimed jobs; o_more of awa.claim_lane; the seconds until rules
+--         may release jobs
+DROP FUNCTION IF EXISTS awa.claim_note(awa.claimed_job, int, int, boolean, float8, timestamptz);
 CREATE OR REPLACE FUNCTION awa.claim_note(
-    p_note awa.claimed_job, p_allowed int, p_claimed int, p_has_more boolean, p_again_s float8,
-    p_claimed_at timestamptz) RETURNS SETOF awa.claimed_job
+    p_plan awa.claim_plan, p_claimed int, p_has_more boolean, p_again_s float8)
+RETURNS SETOF awa.claimed_job
 LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    note awa.claimed_job := p_plan.note;
 BEGIN
-    IF p_claimed >= p_allowed THEN
-        RETURN NEXT p_note;
+    IF p_claimed >= p_plan.max_jobs THEN
+        RETURN NEXT note;
     ELSIF p_again_s IS NOT NULL THEN
-        p_note.kind := 'rule';
-        p_note.claimed_at := p_claimed_at;
-        p_note.run_at := p_claimed_at + make_interval(
+        note.kind := 'rule';
+        note.claimed_at := p_plan.claimed_at;
+        note.run_at := p_plan.claimed_at + make_interval(
             secs => CASE WHEN p_has_more THEN 0 ELSE p_again_s END);
-        RETURN NEXT p_note;
+        RETURN NEXT note;
     ELSIF p_has_more IS NULL OR (p_has_more AND p_claimed > 0) THEN
-        p_note.kind := 'locked';
-        RETURN NEXT p_note;
+        note.kind := 'locked';
+        RETURN NEXT note;
     ELSIF p_has_more THEN
         RETURN NEXT NULL::awa.claimed_job;
     END IF;
@@ -235,30 +218,32 @@ LANGUAGE sql STABLE BEGIN ATOMIC
             ORDER BY e.lane_seq OFFSET 0) r;
 END;
 
--- Returns lanes in the order of a claim. The first `aged_lanes` get `aged_share` jobs together.
+-- Puts the lanes of a plan into the order of its claim.
 -- Lanes raised by ageing get a fifth of each claim first, so that nothing can starve them. Those
 -- that were raised equally far take turns. The rest of the claim ignores ageing.
 -- Within a priority, resume lanes come first.
-CREATE OR REPLACE FUNCTION awa.order_lanes(
-    p_lanes awa.lanes[], p_limit int, OUT lanes awa.lanes[], OUT aged_lanes int, OUT aged_share int)
+DROP FUNCTION IF EXISTS awa.order_lanes(awa.lanes[], int);
+CREATE OR REPLACE FUNCTION awa.order_lanes(INOUT plan awa.claim_plan)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
+    lanes constant awa.lanes[] := plan.lanes;
     has_resume_lane boolean;
 BEGIN
     -- A claim of fewer than five jobs gives one job to aged lanes, at random, so that they still
     -- get a fifth on average.
-    aged_share := CASE WHEN random() * 5 < p_limit THEN greatest(1, p_limit / 5) ELSE 0 END;
+    plan.aged_share := CASE WHEN random() * 5 < plan.max_jobs THEN greatest(1, plan.max_jobs / 5)
+                            ELSE 0 END;
     -- An aged lane is listed twice: at the front, and at its own priority.
     SELECT array_agg(l ORDER BY aged.first DESC,
                      CASE WHEN aged.first THEN l.effective_priority ELSE l.priority END,
                      l.copy <> awa.resume_copy(), random()),
            count(*) FILTER (WHERE aged.first),
            bool_or(l.copy = awa.resume_copy())
-      INTO lanes, aged_lanes, has_resume_lane
-      FROM unnest(p_lanes) l CROSS JOIN (VALUES (true), (false)) aged(first)
+      INTO plan.lanes, plan.aged_lanes, has_resume_lane
+      FROM unnest(lanes) l CROSS JOIN (VALUES (true), (false)) aged(first)
      WHERE NOT aged.first OR l.effective_priority < l.priority;
     IF has_resume_lane THEN
-        PERFORM awa.close_empty_resume_lanes(p_lanes);
+        PERFORM awa.close_empty_resume_lanes(lanes);
     END IF;
 END $$;
 

@@ -83,20 +83,30 @@ BEGIN
      WHERE front.has_tombstones;
 END $$;
 
--- Returns whether jobs wait in these lanes, and all that a claim may reach have these kinds.
--- index: the indexes of awa.front_kinds
--- bound: p_limit and awa.front_jobs() rows of each lane
-CREATE OR REPLACE FUNCTION awa.has_only_kinds(p_lanes awa.lanes[], p_kinds text[], p_limit int)
-RETURNS boolean
+-- Returns the kinds that a claim has to search for. Returns null if a plain claim will do, because
+-- jobs wait in its lanes, and all that it may reach have these kinds.
+-- moves: the moves of awa.take_back_returned
+-- index: the indexes of awa.take_back_returned and awa.front_kinds
+-- bound: the plan's max_jobs and awa.front_jobs() rows of each lane
+DROP FUNCTION IF EXISTS awa.has_only_kinds;
+CREATE OR REPLACE FUNCTION awa.kinds_to_search(
+    p_plan awa.claim_plan, p_kinds text[], p_has_rules boolean) RETURNS text[]
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    page_rows constant int := p_limit + awa.front_jobs();
+    page_rows constant int := p_plan.max_jobs + awa.front_jobs();
+    taken_back constant int := awa.take_back_returned(p_plan.queue, p_kinds, p_plan.max_jobs);
 BEGIN
+    -- A plain claim wouldn't see the jobs that this transaction has put back, and rules change
+    -- which jobs come next.
+    IF taken_back > 0 OR p_has_rules THEN
+        RETURN p_kinds;
+    END IF;
     -- A page without kinds has only jobs that have left, and says nothing about those behind it.
-    RETURN (SELECT bool_and(front.kinds <@ p_kinds AND front.kinds <> '{}')
-              FROM awa.front_kinds(ARRAY(SELECT lane.lane_id FROM unnest(p_lanes) lane),
+    RETURN (SELECT CASE WHEN bool_and(front.kinds <@ p_kinds AND front.kinds <> '{}') THEN NULL
+                        ELSE p_kinds END
+              FROM awa.front_kinds(ARRAY(SELECT lane.lane_id FROM unnest(p_plan.lanes) lane),
                                    page_rows) front
-             WHERE front.walked > 0) IS TRUE;
+             WHERE front.walked > 0);
 END $$;
 
 -- Returns the positions that a claim for these kinds may take in a lane, or null for all.

@@ -1,3 +1,19 @@
+-- Reduces the plan of a claim to what the limits of its queue allow, and notes why.
+DROP FUNCTION IF EXISTS awa.limit_claim(text, int);
+CREATE OR REPLACE FUNCTION awa.limit_claim(INOUT plan awa.claim_plan)
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    room constant record := awa.room_in_queue(plan.queue, plan.max_jobs);
+    note awa.claimed_job;
+BEGIN
+    plan.max_jobs := room.allowed;
+    plan.claimed_at := clock_timestamp();  -- keeps the claim times of a limited queue in order
+    note.kind := room.throttled_by;
+    note.claimed_at := plan.claimed_at;
+    note.run_at := plan.claimed_at + make_interval(secs => room.again_s);
+    plan.note := note;
+END $$;
+
 -- Returns how many jobs of a limited queue may be claimed now. Called only for queues with a limit.
 -- index: queue_meta primary key, lanes (queue, ...), then the indexes of awa.count_running and
 --        awa.started_since
@@ -7,8 +23,8 @@
 --         ended).
 -- The caller holds the queue's lock until its transaction ends, so only one claim at a time counts.
 -- Others don't wait for the lock but try again soon.
-CREATE OR REPLACE FUNCTION awa.limit_claim(
-    p_queue text, p_limit int, OUT allowed int, OUT held text, OUT again_s float8)
+CREATE OR REPLACE FUNCTION awa.room_in_queue(
+    p_queue text, p_limit int, OUT allowed int, OUT throttled_by text, OUT again_s float8)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     limits record;
@@ -19,7 +35,7 @@ BEGIN
     allowed := 0;
     PERFORM awa.pause_point('limit.before_lock');
     IF NOT awa.take_lock(awa.queue_limit_lock(), hashtext(p_queue)) THEN
-        held := 'busy'; again_s := 0.005 * (1 + random());
+        throttled_by := 'busy'; again_s := 0.005 * (1 + random());
         RETURN;
     END IF;
     PERFORM awa.pause_point('limit.after_lock');
@@ -31,7 +47,7 @@ BEGIN
     IF limits.max_running IS NOT NULL THEN
         room := limits.max_running - awa.count_running(lanes);
         IF room < allowed THEN
-            allowed := greatest(0, room); held := 'max_running';
+            allowed := greatest(0, room); throttled_by := 'max_running';
         END IF;
     END IF;
     IF limits.rate_limit IS NOT NULL THEN
@@ -39,7 +55,7 @@ BEGIN
             lanes, clock_timestamp() - make_interval(secs => limits.rate_period_s));
         room := limits.rate_limit - started.jobs;
         IF room < allowed THEN
-            allowed := greatest(0, room); held := 'rate';
+            allowed := greatest(0, room); throttled_by := 'rate';
             -- Let several jobs accumulate, for at most a twentieth of the period, instead of
             -- claiming each alone.
             again_s := greatest(least(0.05, limits.rate_period_s / 20), limits.rate_period_s

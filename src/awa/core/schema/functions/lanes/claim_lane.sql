@@ -27,8 +27,7 @@
 --   p_ruled        whether standing rules apply to the queue
 --   p_has_rate     whether the queue has a rate limit
 --   p_may_bypass   false if the caller has locked awa.bypassed_locks and found it empty
---   p_among        the only positions to take (null: all), with which a claim passes held ranges.
---                  The caller then knows whether more jobs wait, and ignores o_more.
+--   p_among        the only positions to take (null: all). The jobs between them become pending.
 -- returns:
 --   o_claim_no     the number of this claim within its lane
 --   o_seqs         the claimed positions
@@ -141,7 +140,7 @@ BEGIN
                                                 txids_valid_from);
     END IF;
     IF p_among IS NOT NULL THEN
-        -- The cursor passes all given positions, so the held jobs between them become pending.
+        -- The cursor passes all given positions, and the jobs between them stay pending.
         -- Phase 5 gets an empty window.
         window_start := greatest(old_cursor, least(coalesce(upper(p_among), 0), last_assigned + 1));
         window_end := window_start;
