@@ -115,14 +115,7 @@ BEGIN
        AND (p_lane.queue = ANY (rule.queues)) IS NOT FALSE;
     RETURN QUERY
     WITH entries AS MATERIALIZED (
-        SELECT entry.* FROM unnest(p_span) piece
-         CROSS JOIN LATERAL (
-               SELECT stored.lane_seq, stored.job_id, stored.kind, stored.tags
-                 FROM awa.lane_rows stored
-                WHERE stored.lane_id = p_lane.lane_id AND stored.unclaimed
-                  AND stored.lane_seq >= lower(piece) AND stored.lane_seq < upper(piece)
-                ORDER BY stored.lane_seq LIMIT p_rows) entry
-         LIMIT p_rows
+        SELECT * FROM awa.lane_page(p_lane.lane_id, p_span, p_rows)
     ), page AS MATERIALIZED (
         SELECT count(*) AS walked, max(lane_seq) + 1 AS next_seq,
                awa.dead_between(p_lane.lane_id, min(lane_seq), max(lane_seq)) AS dead

@@ -28,12 +28,7 @@ BEGIN
     SELECT count(*), coalesce(max(job.lane_seq) + 1, p_from),
            array_agg(job.lane_seq), array_agg(job.kind)
       INTO walked, next_seq, seqs, kinds
-      FROM (SELECT entry.* FROM unnest(spans) span CROSS JOIN LATERAL (
-                SELECT entry.lane_seq, entry.kind FROM awa.lane_rows entry
-                 WHERE entry.lane_id = p_lane AND entry.unclaimed
-                   AND entry.lane_seq >= lower(span) AND entry.lane_seq < upper(span)
-                 ORDER BY entry.lane_seq LIMIT p_limit) entry
-             LIMIT p_limit) job;
+      FROM awa.lane_page(p_lane, spans, p_limit) job;
     IF walked = 0 THEN
         RETURN;
     END IF;
@@ -70,12 +65,7 @@ BEGIN
     SELECT front.lane_id, page.*
       FROM fronts front CROSS JOIN LATERAL (
            SELECT count(*)::int, max(job.lane_seq) + 1, array_agg(DISTINCT job.kind)
-             FROM (SELECT entry.* FROM unnest(front.seqs) span CROSS JOIN LATERAL (
-                       SELECT entry.lane_seq, entry.kind FROM awa.lane_rows entry
-                        WHERE entry.lane_id = front.lane_id AND entry.unclaimed
-                          AND entry.lane_seq >= lower(span) AND entry.lane_seq < upper(span)
-                        ORDER BY entry.lane_seq LIMIT p_limit) entry
-                    LIMIT p_limit) job) page
+             FROM awa.lane_page(front.lane_id, front.seqs, p_limit) job) page
      WHERE NOT front.has_tombstones
     UNION ALL
     SELECT front.lane_id, page.walked, page.next_seq, page.other_kinds
@@ -120,7 +110,9 @@ CREATE OR REPLACE FUNCTION awa.positions_of_kinds(
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     pending_max_ranges constant int := 1000;
-    rows_left int := 20000;
+    further_rows_max constant int := 20000;
+    page_growth constant int := 4;
+    rows_left int := further_rows_max;
     page_rows int := p_limit + awa.front_jobs();
     page record;
     own int8multirange := '{}';
@@ -131,7 +123,7 @@ BEGIN
         p_limit := p_limit - coalesce(page.own_jobs, 0);
         EXIT WHEN p_limit <= 0 OR page.walked < page_rows OR rows_left = 0;
         p_from := page.next_seq;
-        page_rows := least(4 * page_rows, rows_left);
+        page_rows := least(page_growth * page_rows, rows_left);
         rows_left := rows_left - page_rows;
     END LOOP;
     IF isempty(own) THEN
