@@ -1,9 +1,6 @@
 -- How jobs that a rule admits get to a worker. They enter the *turn lane* of their queue and
 -- priority, so that they don't wait behind a backlog which the sweep hasn't reached yet.
 
--- Returns the number of the lane copy that is the turn lane. awa.make_lane uses lower ones.
-CREATE OR REPLACE FUNCTION awa.turn_copy() RETURNS int LANGUAGE sql IMMUTABLE RETURN 100;
-
 -- Returns the turn lane, and creates it if necessary. If another transaction is doing so, it
 -- returns the ordinary lane, because a claim never waits.
 CREATE OR REPLACE FUNCTION awa.turn_lane(p_queue text, p_priority int) RETURNS int

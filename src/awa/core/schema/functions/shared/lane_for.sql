@@ -1,3 +1,12 @@
+-- A queue, priority and shard can have several lanes. `lanes.copy` says what each one is for:
+--
+--   copy     name           its jobs                             created by
+--   0 to 15  ordinary lane  all others; see awa.lane_for         awa.make_lane
+--   100      turn lane      a rule has let them through          awa.turn_lane
+--   101      resume lane    a shutdown has stopped them halfway  awa.open_resume_lane
+CREATE OR REPLACE FUNCTION awa.turn_copy() RETURNS int LANGUAGE sql IMMUTABLE RETURN 100;
+CREATE OR REPLACE FUNCTION awa.resume_copy() RETURNS int LANGUAGE sql IMMUTABLE RETURN 101;
+
 -- Returns the lane of (queue, priority, shard), and creates it if necessary.
 -- index: lanes unique (queue, priority, enqueue_shard, copy)
 -- bound: 16 copies, 50 ms each
@@ -21,9 +30,10 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.make_lane(p_queue text, p_priority int, p_shard int) RETURNS int
 LANGUAGE plpgsql VOLATILE SET lock_timeout = '50ms' AS $$
 DECLARE
+    copies_max constant int := 16;
     lane int;
 BEGIN
-    FOR copy_no IN 0 .. 15 LOOP
+    FOR copy_no IN 0 .. copies_max - 1 LOOP
         BEGIN
             INSERT INTO awa.lanes (queue, priority, enqueue_shard, copy, effective_priority)
             VALUES (p_queue, p_priority, p_shard, copy_no, p_priority)
@@ -38,8 +48,8 @@ BEGIN
             CONTINUE;
         END;
     END LOOP;
-    RAISE EXCEPTION 'no lane for queue %, priority %: 16 open transactions are creating it',
-        p_queue, p_priority
+    RAISE EXCEPTION 'no lane for queue %, priority %: % open transactions are creating it',
+        p_queue, p_priority, copies_max
         USING ERRCODE = '55P03', HINT = 'Try again after they have ended.';
 END $$;
 

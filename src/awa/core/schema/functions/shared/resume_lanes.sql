@@ -8,9 +8,6 @@
 -- claim closes a resume lane that it finds empty, and the next ones don't read it. The lock on the
 -- lane's row keeps a claim from closing it while a job is entering.
 
--- Returns the number of the lane copy that is the resume lane. awa.make_lane uses lower ones.
-CREATE OR REPLACE FUNCTION awa.resume_copy() RETURNS int LANGUAGE sql IMMUTABLE RETURN 101;
-
 CREATE OR REPLACE FUNCTION awa.goes_first(p_metadata jsonb) RETURNS boolean
 LANGUAGE sql IMMUTABLE
     RETURN (p_metadata ? '_awa_resumes') IS TRUE
