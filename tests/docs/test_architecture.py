@@ -1,4 +1,4 @@
-"""The tour of a move in ARCHITECTURE.md names the SQL functions that a real move calls."""
+"""The tours in ARCHITECTURE.md name the SQL functions that a real move and a real claim call."""
 
 import re
 
@@ -9,11 +9,19 @@ from tests.batch.kit import add_jobs, new_runner, run_to_end, value
 from tests.conventions.walk import SOURCE
 from tests.docs.pages import text_of
 from tests.fixtures.copies import CALLED
+from tests.rules.kit import create, held
 
 pytestmark = pytest.mark.lanes
 
-SECTION = text_of("ARCHITECTURE.md").split("## How a move runs")[1].split("\n## ")[0]
-MOVE, UNDO = re.findall(r"(?m)(?:^\| \d.*\n)+", SECTION)
+
+def tables_under(heading):
+    section = text_of("ARCHITECTURE.md").split(f"## {heading}")[1].split("\n## ")[0]
+    return re.findall(r"(?m)(?:^\| \d.*\n)+", section)
+
+
+MOVE, UNDO = tables_under("How a move runs")
+(FLOOD,) = tables_under("How a claim passes a flood")
+RESET_CALLS = "SELECT pg_stat_reset_single_function_counters(funcid) FROM pg_stat_user_functions"
 DEFINITION = re.compile(r"(?m)(?P<comment>(?:^(?:--|DROP).*\n)*)^CREATE .*FUNCTION awa\.(\w+)")
 
 
@@ -39,9 +47,7 @@ async def functions_called_by(conn, client, database_url):
 
         async def run(preview):
             operation = await client.bulk.submit(preview)
-            await conn.execute(
-                "SELECT pg_stat_reset_single_function_counters(funcid) FROM pg_stat_user_functions"
-            )
+            await conn.execute(RESET_CALLS)
             await run_to_end(runner)
             async with pool.connection() as leader:
                 await leader.execute("SELECT pg_stat_force_next_flush()")
@@ -75,7 +81,29 @@ async def test_move_of_jobs_in_two_lanes_takes_the_general_step(conn, client, fu
     assert "relocate" in await functions_called_by(await preview_move(client))
 
 
-@pytest.mark.parametrize("step", (MOVE + UNDO).splitlines(), ids=lambda step: step.split()[1])
+async def test_tour_names_the_functions_of_a_claim_that_passes_a_flood(world):
+    newsletters = await world.enqueue(400, kind="newsletter")
+    resets = await world.enqueue(1, kind="reset")
+    await create(world, "hold", kind="newsletter")
+    await world.conn.execute("SELECT pg_stat_force_next_flush()")
+    await world.conn.execute(RESET_CALLS)
+
+    assert [job.job_id for job in await world.claim(5)] == resets
+
+    await world.conn.execute("SELECT pg_stat_force_next_flush()")
+    called = set(await value(world.conn, CALLED))
+    steps = DEFINITION.findall((SOURCE / "rules/sql/claim_under_rules.sql").read_text())
+    assert {name for _, name in steps} <= named_in(FLOOD) <= called
+    assert await held(world) == newsletters[:5]
+
+
+@pytest.mark.parametrize(
+    "step",
+    [
+        *(pytest.param(step, id=step.split()[1]) for step in (MOVE + UNDO).splitlines()),
+        *(pytest.param(step, id=f"flood-{step.split()[1]}") for step in FLOOD.splitlines()),
+    ],
+)
 def test_file_of_a_step_has_the_functions_that_the_step_names(step):
     file = re.sub("^functions/", "core/schema/functions/", step.split("`")[1])
     code = (SOURCE / file).read_text()
