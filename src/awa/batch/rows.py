@@ -458,7 +458,7 @@ class BulkPreview(Preview):
     """The jobs that a method of `client.bulk` would change. Pass it to `client.bulk.submit`.
 
     Attributes:
-        summary: The preview as plain text, as the command `awa bulk` prints it.
+        summary: The preview as plain text. Its first line says what would happen.
         total_matched: The number of jobs that match the filter and are in a suitable state.
         noop: How many of them already have the requested values.
         skipped: How many of them will be skipped. `consequences` has the reasons.
