@@ -4,7 +4,6 @@ import re
 from typing import Final
 
 from awa.batch.consequences.change import Change
-from awa.batch.kinds.retry import Retry
 from awa.batch.selecting.candidates import Candidates
 from awa.core.db import run
 from awa.core.db.run import Connection
@@ -13,8 +12,6 @@ from awa.core.query.filter import JobFilter
 from awa.core.query.paths import METADATA_FIELDS, each_path, stored_path
 from awa.core.warning_codes import Code, Coded
 
-_LAST_UNORDERED_RELEASE: Final = (0, 8, 0)
-_LAST_RELEASE_WITHOUT_RETRY_MOVES: Final = (0, 10, 0)
 _LAST_RELEASE_WITH_ONE_NESTED_PATH: Final = (1, 0, 0)
 
 
@@ -23,27 +20,12 @@ async def warnings(conn: Connection, change: Change, jobs: Candidates) -> list[s
     if change.is_rule:
         return []
     version = await run.value(conn, "previewing/leader_version")
-    is_moving_retry = isinstance(change.spec, Retry) and change.spec.moves_jobs
-    if is_moving_retry and _is_at_most(version, _LAST_RELEASE_WITHOUT_RETRY_MOVES):
-        warning = (
-            f"The maintenance leader runs Awa {version}, which refuses a retry with a new queue or "
-            "priority. Finish the upgrade before you submit this operation."
-        )
-        return [Coded(Code.OLDER_LEADER, warning)]
     reads_one_path = _is_at_most(version, _LAST_RELEASE_WITH_ONE_NESTED_PATH)
-    if reads_one_path and (limitation := await _path_limitation(conn, change.filter, jobs)):
-        warning = (
-            f"The maintenance leader runs Awa {version}, which {limitation}. Finish the upgrade "
-            "before you submit this operation."
-        )
-        return [Coded(Code.OLDER_LEADER, warning)]
-    ignores_order = _is_at_most(version, _LAST_UNORDERED_RELEASE)
-    if not ignores_order or not await jobs.read(conn, "previewing/sequential_job"):
+    if not (reads_one_path and (limitation := await _path_limitation(conn, change.filter, jobs))):
         return []
-    # A preview doesn't know whether its submission will have a trial or a limit.
     warning = (
-        f"The maintenance leader runs Awa {version}, so --trial and --max-jobs may not take the "
-        "oldest jobs of a sequential key. Finish the upgrade before you use them on these jobs."
+        f"The maintenance leader runs Awa {version}, which {limitation}. Finish the upgrade "
+        "before you submit this operation."
     )
     return [Coded(Code.OLDER_LEADER, warning)]
 

@@ -5,14 +5,6 @@ SELECT coalesce((SELECT r.version FROM awa.leases l JOIN awa.runtimes r ON r.id 
                   WHERE l.name = 'maintenance' AND l.expires_at > clock_timestamp()), '')
 
 
--- name: sequential_job
--- Returns one of the matching jobs that is sequential.
--- index: the indexes of {jobs}
--- bound: the matching jobs
--- params: the parameters of the filter
-SELECT j.id FROM {jobs} j WHERE {filter} AND j.metadata ? '_awa_sequential' LIMIT 1
-
-
 -- name: job_with_dotted_key
 -- Returns one of the matching jobs that has no nested value at a path of the filter.
 -- index: the indexes of {jobs}
