@@ -3,7 +3,7 @@
 import pytest
 
 from awa import Fleet
-from awa.batch.previewing import already_cancelled
+from awa.batch.advice import already_cancelled
 from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
 from awa.core.warning_codes import Code, having, mentions_of
@@ -30,7 +30,7 @@ async def test_suggested_discard_keeps_the_undo_from_restarting_the_jobs(conn, r
     await add_jobs(conn, 1, tags=["fraud"])
     (warning,) = await warnings(conn)
     assert whole["id"].hex[:8] in warning
-    source = "batch/previewing/already_cancelled.py"
+    source = "batch/advice/already_cancelled.py"
     await follow(warning, source=source, changes=fraud, runner=runner)
     await undone(conn, runner, whole)
     assert await jobs_by(conn, "state") == {"available": 3}

@@ -7,10 +7,10 @@ import pytest
 
 import awa as library
 from awa.batch import KINDS, consequences_of_job
+from awa.batch.advice.running_jobs import MISSES_RUNNING
 from awa.batch.kinds.effects import Effect
 from awa.batch.previewing.outline import outline
 from awa.batch.previewing.preview import preview
-from awa.batch.previewing.running_jobs import MISSES_RUNNING
 from awa.batch.undoing.undo import preview_undo
 from awa.core.query.searching import search
 from awa.toolkit.cli import output

@@ -117,7 +117,7 @@ async def test_advice_of_a_preview_spares_the_jobs_that_its_search_excludes(
     await follow(
         "\n".join(warnings),
         "afterwards",
-        source="batch/previewing/overlap_words.py",
+        source="batch/advice/overlap_words.py",
         changes=meant,
         runner=runner,
     )

@@ -8,10 +8,9 @@ from psycopg import AsyncConnection
 from psycopg.conninfo import conninfo_to_dict
 
 from awa import Fleet
-from awa.batch.previewing import jobs_behind
-from awa.batch.previewing.jobs_behind import FLOOD_MIN_JOBS
-from awa.batch.previewing.preview import preview
-from awa.batch.previewing.still_starting import (
+from awa.batch.advice import jobs_behind
+from awa.batch.advice.jobs_behind import FLOOD_MIN_JOBS
+from awa.batch.advice.still_starting import (
     ADVISES_HOLD,
     ADVISES_PAUSE,
     BY_CHECKBOX,
@@ -19,6 +18,7 @@ from awa.batch.previewing.still_starting import (
     JOBS_BEHIND,
     for_choice,
 )
+from awa.batch.previewing.preview import preview
 from tests.batch.kit import WORK, a_runtime, add_jobs, add_scheduled
 from tests.fixtures.limits import limited_role
 

@@ -6,7 +6,7 @@ import pytest
 
 from awa.batch.continuing.continuation import preview_continuation
 from awa.batch.controlling import control
-from awa.batch.previewing import estimate
+from awa.batch.counting import estimate
 from awa.batch.previewing.preview import preview
 from awa.batch.records import remaining
 from awa.batch.running import steps

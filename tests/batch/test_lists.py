@@ -6,7 +6,7 @@ import orjson
 import pytest
 from psycopg.types.json import Jsonb
 
-from awa.batch.previewing import lists
+from awa.batch.counting import list_reports
 from awa.batch.previewing.preview import preview
 from awa.batch.records import read
 from awa.batch.running import retention
@@ -74,10 +74,12 @@ async def test_report_separates_values_without_a_job_from_values_with_ineligible
     assert sum(" value" in warning for warning in seen["warnings"]) == 2
     operation = await submit(conn, "set_priority", given, {"priority": 1})
     with pytest.raises(Conflict):
-        await lists.of_operation(conn, operation["id"])
+        await list_reports.of_operation(conn, operation["id"])
     await claim_jobs(conn, "default", 1)  # after the submission
     await run_to_end(runner)
-    assert await lists.of_operation(conn, operation["id"]) == report | {"not_eligible": ["1", "3"]}
+    assert await list_reports.of_operation(conn, operation["id"]) == report | {
+        "not_eligible": ["1", "3"]
+    }
 
 
 @pytest.mark.parametrize("is_stored", [False, True])
@@ -91,7 +93,7 @@ async def test_unmatched_ids_are_reported(conn: Conn, runner: Runner, is_stored:
     report = {"path": None, "no_job": ["999"], "not_eligible": [str(running)], "unchecked": []}
     assert (await preview(conn, "cancel", given, {}))["unmatched"] == report
     done = await operate(conn, runner, "cancel", {}, given)
-    assert (done["processed"], await lists.of_operation(conn, done["id"])) == (1, report)
+    assert (done["processed"], await list_reports.of_operation(conn, done["id"])) == (1, report)
 
 
 async def test_a_slow_search_does_not_claim_that_there_is_no_job(
@@ -153,7 +155,7 @@ async def test_an_erased_list_has_no_report(conn: Conn, runner: Runner) -> None:
     done = await operate(conn, runner, "erase", {}, listing(1, 2, *FILLERS), reason="request")
     assert await value(conn, "SELECT count(*) FROM awa.unmatched_values") == 0
     with pytest.raises(Conflict, match="erased"):
-        await lists.of_operation(conn, done["id"])
+        await list_reports.of_operation(conn, done["id"])
 
 
 async def test_sql_submits_a_list(conn: Conn, runner: Runner) -> None:

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from rich.console import Console
 
-from awa.batch.previewing import times
+from awa.batch.counting import times
 from awa.batch.previewing.preview import preview
 from awa.batch.records import remaining
 from awa.batch.submitting.submit import submit

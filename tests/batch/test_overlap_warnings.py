@@ -4,9 +4,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from awa.batch.advice import overlaps
+from awa.batch.advice.general import FAILED_CAN_RESTART
 from awa.batch.controlling import control
-from awa.batch.previewing import overlaps
-from awa.batch.previewing.left_out import FAILED_CAN_RESTART
 from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import preview_undo, undo
@@ -21,7 +21,7 @@ from tests.fixtures.engine import World
 
 pytestmark = pytest.mark.storage
 
-SOURCE = "batch/previewing/overlap_words.py"
+SOURCE = "batch/advice/overlap_words.py"
 MOVE = ("move_queue", WORK, {"queue": "slow"})
 URGENT = ("move_queue", WORK, {"queue": "urgent"})
 CANCEL = ("cancel", WORK, {})

@@ -2,8 +2,8 @@
 
 import pytest
 
+from awa.batch.advice import whole
 from awa.batch.kinds.cancel import Cancel
-from awa.batch.previewing import totals
 from awa.batch.previewing.outline import needing_consent, outline
 from awa.batch.previewing.preview import preview
 from awa.batch.running.runner import Runner
@@ -43,7 +43,7 @@ async def test_preview_returns_count_sample_breakdown_and_cost(conn: Conn) -> No
 async def test_large_preview_names_the_size_and_the_retention_of_the_record(
     conn: Conn, runner: Runner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(totals, "LARGE_MIN_JOBS", 3)
+    monkeypatch.setattr(whole, "LARGE_MIN_JOBS", 3)
     kept = f"{Settings().batch_op_retention_days:g} days, unless"
     change = ("add_tags", {"kind": "work"}, {"tags": ["x"]})
     await add_jobs(conn, 2)
@@ -61,7 +61,7 @@ async def test_large_preview_names_the_size_and_the_retention_of_the_record(
 async def test_preview_of_a_rule_does_not_name_the_size_of_a_record(
     conn: Conn, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(totals, "LARGE_MIN_JOBS", 1)
+    monkeypatch.setattr(whole, "LARGE_MIN_JOBS", 1)
     await add_jobs(conn, 1)
     seen = await preview(conn, "cancel", {"kind": "work"}, {}, rule=Cancel())
     assert not any("bytes" in text for text in seen["warnings"])

@@ -9,9 +9,9 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict
 
 from awa.batch import holds
+from awa.batch.advice.still_starting import ADVISES_HOLD, ADVISES_PAUSE, FACT
 from awa.batch.cli.hold_choice import NOTICE
 from awa.batch.previewing.preview import preview
-from awa.batch.previewing.still_starting import ADVISES_HOLD, ADVISES_PAUSE, FACT
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import preview_undo
 from awa.core.errors import ValidationError

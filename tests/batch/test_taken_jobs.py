@@ -9,9 +9,9 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict
 
 from awa import Fleet
+from awa.batch.advice import shared_jobs
 from awa.batch.cli.hold_choice import NOTICE
 from awa.batch.controlling import control
-from awa.batch.previewing import shared_jobs
 from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import undo
@@ -137,7 +137,7 @@ async def test_cancellation_names_the_jobs_that_have_already_been_taken(conn, ru
     await control.cancel(conn, move["id"])
     await run_to_end(runner)
     moved = await value(conn, "SELECT ARRAY(SELECT id FROM awa.jobs WHERE queue = 'slow')")
-    await follow(warning, source="batch/previewing/overlap_words.py", changes=moved, runner=runner)
+    await follow(warning, source="batch/advice/overlap_words.py", changes=moved, runner=runner)
 
 
 async def test_overtaken_move_continues_when_the_hold_is_stopped(conn, runner, taking):
@@ -217,7 +217,7 @@ async def test_suggested_pause_keeps_the_jobs_in_a_paused_queue(
 ):
     move, _ = await taking()
     (warning,) = naming(move, await client.pause_queue("default"))
-    source = "batch/previewing/taken_jobs.py"
+    source = "batch/advice/taken_jobs.py"
     await follow(warning, source=source, changes=(), add=(), runner=runner)
     await finish(conn, runner, move)
     assert await jobs_by(conn, "queue") == {"default": 3}

@@ -5,11 +5,13 @@ from functools import partial
 
 import pytest
 
+from awa.batch.advice import running_jobs
+from awa.batch.counting import left_out, searching
 from awa.batch.gates import approval
 from awa.batch.kinds.cancel import Cancel
-from awa.batch.previewing import consequence_counts, left_out, running_jobs, searching, time_limits
 from awa.batch.previewing.outline import outline
 from awa.batch.previewing.preview import preview
+from awa.batch.selecting import consequence_counts, time_limits
 from awa.batch.selecting.candidates import matching
 from awa.batch.submitting.submit import submit
 from awa.core.checks import JOB_ID_MAX
@@ -208,8 +210,8 @@ async def test_empty_search_says_that_other_states_were_not_counted(conn, monkey
 @pytest.mark.parametrize(
     ("statement", "path"),
     [
-        ("previewing/preview_ineligible", "/operations/new?q=kind:work&op_kind=cancel&check=1"),
-        ("previewing/preview_ineligible", "/rules/new?q=kind:work&action=hold&check=1"),
+        ("counting/preview_ineligible", "/operations/new?q=kind:work&op_kind=cancel&check=1"),
+        ("counting/preview_ineligible", "/rules/new?q=kind:work&action=hold&check=1"),
         ("query/count_running", "/operations/new?q=kind:work"),
         ("query/count_running", "/jobs?q=kind:work"),
         ("query/list_jobs", "/jobs?q=kind:work"),

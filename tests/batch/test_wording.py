@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from awa.batch import kinds, wording
+from awa.batch.counting import times
 from awa.batch.kinds import base
 from awa.batch.kinds.base import Kind
-from awa.batch.previewing import times
 
 MOVE = {"queue": "escalations"}
 MOVE_FIRST = {"queue": "escalations", "priority": 1}

@@ -5,6 +5,11 @@ from typing import TYPE_CHECKING
 from awa.core import lazy
 
 if TYPE_CHECKING:
+    from awa.batch.advice.running_jobs import THREAD_GOES_ON
+    from awa.batch.advice.taken_jobs import from_queue as jobs_taken_from_queue
+    from awa.batch.advice.taken_jobs import from_rule as jobs_taken_from_rule
+    from awa.batch.advice.unpreviewed import of_job as consequences_of_job
+    from awa.batch.advice.unpreviewed import of_rule as consequences_of_rule
     from awa.batch.cli.bulk_options import read_repeated
     from awa.batch.cli.preview import outline_lines
     from awa.batch.consequences.change import skipped_by_rules
@@ -18,11 +23,6 @@ if TYPE_CHECKING:
     from awa.batch.previewing.outline import outline as preview_outline
     from awa.batch.previewing.preview import PreviewOptions
     from awa.batch.previewing.preview import preview_jobs as preview_operation
-    from awa.batch.previewing.running_jobs import THREAD_GOES_ON
-    from awa.batch.previewing.taken_jobs import from_queue as jobs_taken_from_queue
-    from awa.batch.previewing.taken_jobs import from_rule as jobs_taken_from_rule
-    from awa.batch.previewing.unpreviewed import of_job as consequences_of_job
-    from awa.batch.previewing.unpreviewed import of_rule as consequences_of_rule
     from awa.batch.records.short_ids import complete as complete_id
     from awa.batch.rows import Consequence, Move, Times
     from awa.batch.running.trial import FLEET
@@ -44,12 +44,12 @@ else:
             "awa.batch.operation": ["throttle_in_words"],
             "awa.batch.previewing.outline": ["outline as preview_outline"],
             "awa.batch.previewing.preview": ["PreviewOptions", "preview_jobs as preview_operation"],
-            "awa.batch.previewing.running_jobs": ["THREAD_GOES_ON"],
-            "awa.batch.previewing.taken_jobs": [
+            "awa.batch.advice.running_jobs": ["THREAD_GOES_ON"],
+            "awa.batch.advice.taken_jobs": [
                 "from_queue as jobs_taken_from_queue",
                 "from_rule as jobs_taken_from_rule",
             ],
-            "awa.batch.previewing.unpreviewed": [
+            "awa.batch.advice.unpreviewed": [
                 "of_job as consequences_of_job",
                 "of_rule as consequences_of_rule",
             ],

@@ -10,11 +10,13 @@ from uuid import UUID
 
 from pydantic import Field
 
+from awa.batch.advice import still_starting
+from awa.batch.advice.general import with_limit
 from awa.batch.continuing.continuation import Continuation
 from awa.batch.controlling import approval_decisions, control
+from awa.batch.counting import list_reports
 from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
-from awa.batch.previewing import lists, still_starting
-from awa.batch.previewing.limit import with_limit
+from awa.batch.previewing import lists
 from awa.batch.previewing.preview import preview_jobs
 from awa.batch.records import held_jobs, parts, read
 from awa.batch.records.arguments import shown_sample
@@ -277,13 +279,15 @@ async def events(target: Target, operation: Operation) -> list[Event]:
 @by_short_id
 async def unmatched(databases: Databases, operation_id: UUID) -> Unmatched:
     """Return the values of an operation's list that select a job in none of its databases."""
-    report_of = partial(lists.of_operation, operation_id=operation_id)
+    report_of = partial(list_reports.of_operation, operation_id=operation_id)
     if not is_fleet(databases):
         async with sole(databases) as conn:
             return await report_of(conn)
     operation = await get(databases, operation_id)
     reports = await each(only(databases, operation["databases"]), report_of)
-    report = lists.merge_reports(list(reports.values()), is_complete=len(reports) == len(databases))
+    report = list_reports.merge_reports(
+        list(reports.values()), is_complete=len(reports) == len(databases)
+    )
     return report | {"unreachable": operation["unreachable"]}
 
 

@@ -157,7 +157,7 @@ async def test_repeated_request_completes_an_interrupted_submission(
         return await fleet.move_queue("slow", filter=MAIL, idempotency_key="k")
 
     with monkeypatch.context() as patch:
-        patch.setattr("awa.batch.previewing.limit.shares", cut_between_the_rounds)
+        patch.setattr("awa.batch.counting.limit.shares", cut_between_the_rounds)
         first = await submit()
     assert (list(first["unreachable"]), first["missing"]) == (["us"], [])
     line.repair()

@@ -111,5 +111,5 @@ async def test_preview_shows_only_a_measured_duration(site: Site, monkeypatch, i
         "set_priority.priority": "1",
         "check": "1",
     }
-    monkeypatch.setattr("awa.batch.previewing.counting.estimate", AsyncMock(return_value=estimate))
+    monkeypatch.setattr("awa.batch.counting.count.estimate", AsyncMock(return_value=estimate))
     assert ("It takes about" in await page_of(site, **fields)) == is_measured

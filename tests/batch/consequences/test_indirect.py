@@ -103,7 +103,7 @@ async def test_jobs_that_cannot_be_checked_in_time_wait(conn, runner, monkeypatc
         await conn.execute("SET LOCAL statement_timeout = 200")
         await run.rows_of(conn, sql.SQL("SELECT pg_sleep(60)"), {})
 
-    monkeypatch.setattr("awa.batch.previewing.consequence_counts.stopped", too_slow)
+    monkeypatch.setattr("awa.batch.selecting.consequence_counts.stopped", too_slow)
     await conn.execute(EXPIRING, [3_600])
     await approval.set_policy(conn, kinds=["cancel"])
     assert await waits(conn, runner, "reschedule", {"shift_seconds": 60})

@@ -14,8 +14,8 @@ from awa.batch import KINDS, Effect
 from awa.batch.consequences.change import cases_of
 from awa.batch.consequences.table import TABLE
 from awa.batch.kinds.undo import Undo
-from awa.batch.previewing import consequence_counts as count
 from awa.batch.previewing.preview import preview
+from awa.batch.selecting import consequence_counts as count
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import preview_undo
 from awa.core.query.ties import COLUMNS, HARMLESS_KEYS, TIES

@@ -12,7 +12,7 @@ from psycopg.types.json import Jsonb
 
 from awa.batch import wording
 from awa.batch.controlling import control
-from awa.batch.previewing import lists
+from awa.batch.counting import list_reports
 from awa.batch.previewing.preview import preview
 from awa.batch.records import read
 from awa.batch.running.retention import purge
@@ -260,7 +260,7 @@ async def test_records_keep_what_belongs_to_other_jobs(
     assert f"at least {2 if where is HERS else 1} operation" in seen["warnings"][-1]
     await operate(conn, runner, "erase", {}, where)
     assert await found() == set()
-    assert "nobody" in (await lists.of_operation(conn, report["id"]))["no_job"]
+    assert "nobody" in (await list_reports.of_operation(conn, report["id"]))["no_job"]
     assert (await read.get(conn, repair["id"]))["spec"] == {"set": {"bucket": "prod"}}
     await operate(conn, runner, "erase", {}, {"args_contains": {"customer": 2}})
     assert (await read.get(conn, repair["id"]))["spec"] == {"set": {"bucket": "(erased)"}}

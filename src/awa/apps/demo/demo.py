@@ -18,11 +18,11 @@ from awa.apps.demo.demo_output import DemoOutput
 from awa.apps.demo.load import FLOOD, PACE_VARIABLE, QUEUE, URGENT_KINDS, Plan, deliveries, jobs
 from awa.apps.demo.processes import Children
 from awa.batch import holds
+from awa.batch.advice import still_starting
 from awa.batch.cli.preview import preview_page
 from awa.batch.cli.render import result_page
 from awa.batch.operation import FINAL_OPERATION_STATES
 from awa.batch.previewing import preview as previews
-from awa.batch.previewing import still_starting
 from awa.batch.records.short_ids import short
 from awa.batch.rows import Operation
 from awa.core.db import run

@@ -8,8 +8,8 @@ from fastapi import Header, Query, Request, Response
 from pydantic import BaseModel, Field
 
 from awa.batch import rows, service
+from awa.batch.counting import list_reports
 from awa.batch.operation import ItemState
-from awa.batch.previewing import lists
 from awa.batch.records import read
 from awa.batch.records.short_ids import resolve
 from awa.batch.rows import Item
@@ -253,4 +253,4 @@ async def unmatched_csv(request: Request, id: OperationId) -> Response:
 def unmatched_file(report: rows.Unmatched) -> Response:
     """Return a report as a file."""
     headers = {"Content-Disposition": 'attachment; filename="awa-unmatched.csv"'}
-    return Response(lists.as_csv(report), media_type=CSV.media_type, headers=headers)
+    return Response(list_reports.as_csv(report), media_type=CSV.media_type, headers=headers)

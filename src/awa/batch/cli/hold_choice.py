@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from typing import Any, Final, Self
 
 from awa.batch import fleet
+from awa.batch.advice.approvals import policy_reason
 from awa.batch.kinds.cancel import Cancel
-from awa.batch.previewing.approvals import policy_reason
 from awa.batch.rows import Preview
 from awa.toolkit.cli.session import Session
 from awa.toolkit.fleet import Target

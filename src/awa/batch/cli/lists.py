@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from awa.batch import service
-from awa.batch.previewing import lists
+from awa.batch.counting import list_reports
 from awa.batch.rows import Preview
 from awa.core.formats.files import written
 from awa.toolkit.cli.output import Output
@@ -25,7 +25,7 @@ async def unmatched(
     if session.out.as_json:
         session.out.json(report)
     else:
-        sys.stdout.write(safe_to_print(lists.as_csv(report)).decode())
+        sys.stdout.write(safe_to_print(list_reports.as_csv(report)).decode())
         for warning in report.get("warnings", ()):
             typer.echo(warning, err=True)
 
@@ -39,7 +39,6 @@ def save_unmatched(context: typer.Context, out: Output, preview: Preview) -> Non
     if report is None:
         raise wrong("--unmatched", "--unmatched needs a list", "add --values-from or --ids-from")
     with written(path, "unmatched") as file:
-        file.write(lists.as_csv(report))
-    out.say(
-        f"Unmatched values: {sum(len(report[reason]) for reason in lists.REASONS):,}, in {path}."
-    )
+        file.write(list_reports.as_csv(report))
+    unmatched = sum(len(report[reason]) for reason in list_reports.REASONS)
+    out.say(f"Unmatched values: {unmatched:,}, in {path}.")

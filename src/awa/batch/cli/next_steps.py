@@ -21,8 +21,8 @@ from awa.batch.cli.submit import (
     show_preview,
 )
 from awa.batch.continuing.continuation import preview_continuation, submit_continuation
+from awa.batch.counting import estimate
 from awa.batch.operation import FINAL_OPERATION_STATES
-from awa.batch.previewing import estimate
 from awa.batch.previewing.outline import jobs_to_change, with_fixed_search
 from awa.batch.records import chains
 from awa.batch.records.parts import has_nothing_to_undo

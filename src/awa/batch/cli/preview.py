@@ -10,10 +10,10 @@ from rich.table import Table
 from rich.text import Text
 
 from awa.batch import wording
+from awa.batch.advice.general import with_limit
+from awa.batch.counting.estimate import is_founded
 from awa.batch.kinds.move_queue import MoveQueue
-from awa.batch.previewing.estimate import is_founded
 from awa.batch.previewing.facts import Fact
-from awa.batch.previewing.limit import with_limit
 from awa.batch.previewing.outline import Note, Outline, outline
 from awa.batch.rows import Estimate, Preview
 from awa.core.units.formatting import format_span, quantity

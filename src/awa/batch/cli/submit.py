@@ -12,6 +12,8 @@ import orjson
 import typer
 
 from awa.batch import holds, kinds, service, wording
+from awa.batch.advice import still_starting
+from awa.batch.advice.general import with_limit
 from awa.batch.cli.equivalent_command import bulk_words
 from awa.batch.cli.flags import All, Flags, SubmitFlags
 from awa.batch.cli.hold_choice import HoldChoice
@@ -20,12 +22,11 @@ from awa.batch.cli.preview import preview_page
 from awa.batch.cli.questions import ask, ask_separately, within
 from awa.batch.cli.render import missing_lines, watch
 from awa.batch.cli.turn_choice import TurnChoice
+from awa.batch.counting import estimate
 from awa.batch.gates import approval
 from awa.batch.gates.trial import new_trial
 from awa.batch.kinds.base import KINDS
-from awa.batch.previewing import estimate, still_starting
 from awa.batch.previewing import preview as previews
-from awa.batch.previewing.limit import with_limit
 from awa.batch.previewing.outline import leaving_out, with_fixed_search
 from awa.batch.records.short_ids import short
 from awa.batch.rows import Consequence, Operation, Preview

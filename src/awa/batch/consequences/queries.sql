@@ -25,7 +25,7 @@ SELECT coalesce(range_agg(int8range(k.id, k.id + 1)), int8multirange())::text AS
 
 
 -- name: hints
--- Counts the matching jobs by their hints, as previewing/groups does.
+-- Counts the matching jobs by their hints, as counting/groups does.
 -- index: the indexes of {jobs}
 -- bound: the matching jobs
 -- params: the parameters of the filter

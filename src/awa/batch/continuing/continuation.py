@@ -11,15 +11,15 @@ from typing import Any, Unpack, cast
 from uuid import UUID
 
 from awa.batch import holds, wording
+from awa.batch.advice import still_starting
+from awa.batch.advice.approvals import with_approval
+from awa.batch.advice.part import Part
+from awa.batch.counting import estimate
 from awa.batch.gates import approval
 from awa.batch.kinds import KINDS
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.operation import operation_from_row
-from awa.batch.previewing import estimate, still_starting
-from awa.batch.previewing.approvals import with_approval
-from awa.batch.previewing.part import Part
-from awa.batch.previewing.preview import whole_preview
-from awa.batch.previewing.searching import preview_part
+from awa.batch.previewing.preview import preview_part, whole_preview
 from awa.batch.records import arrivals, chains, parts, read, remaining
 from awa.batch.records.short_ids import resolve
 from awa.batch.records.undo_advice import UndoScope
@@ -100,10 +100,11 @@ class Continuation:
 
         async def of_database(name: str, conn: Connection) -> Part:
             parsed, ids = await self._remaining(conn)
-            part = await preview_part(parsed, name, conn, among=ids, **limits)
-            part = part.having(continues=self.operation["id"], requires_allow_all=False)
-            mask_filters([cast("dict[str, Any]", part.summary)])
-            return replace(part, why=part.why or await self._approval_reason(conn))
+            counted, advice = await preview_part(parsed, name, conn, among=ids, **limits)
+            counted = counted.having(continues=self.operation["id"], requires_allow_all=False)
+            mask_filters([cast("dict[str, Any]", counted.summary)])
+            why = counted.why or await self._approval_reason(conn)
+            return Part(replace(counted, why=why), advice)
 
         async with located(target, self.first_id) as (_, databases):
             gathered = parts.undoable(await gather(databases, of_database))

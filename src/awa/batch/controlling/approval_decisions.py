@@ -6,11 +6,11 @@ from uuid import UUID
 from awa.batch.controlling.control import Author, checked_author
 from awa.batch.gates.approval import is_requested
 from awa.batch.operation import BatchOperation
-from awa.batch.previewing.time_limits import PREVIEW_MAX_MS
 from awa.batch.records import held_jobs, read
 from awa.batch.rows import Operation
 from awa.batch.selecting.candidates import Candidates, candidates, count_of
 from awa.batch.selecting.plan import ParsedOperation, PlanSubject
+from awa.batch.selecting.time_limits import PREVIEW_MAX_MS
 from awa.batch.submitting.submission import apply_policy
 from awa.batch.undoing.undo import UndoTarget, undos_of
 from awa.core.db import run

@@ -37,7 +37,7 @@ _PRIORITY_CHOICES: Final = [
 Read = Callable[..., Awaitable[list[dict[str, Any]]]]
 """Runs a statement about the jobs of a preview."""
 Sentences = Mapping[str, str]
-"""Sentences of a preview, by the count of `previewing/relatives` that has to be above zero."""
+"""Sentences of a preview, by the count of `advice/relatives` that has to be above zero."""
 
 QueueName = Annotated[str, checked_by(check_queue)]
 Priority = Annotated[
@@ -198,7 +198,7 @@ class Kind(BaseModel):
     relatives: ClassVar[Sentences] = {}
     """What a preview says about the relatives of selected workflows."""
     undo_relatives: ClassVar[Sentences] = {}
-    """The same for the preview of an undo, by the counts of `previewing/undone_relatives`."""
+    """The same for the preview of an undo, by the counts of `advice/undone_relatives`."""
     fleet_warning: ClassVar[str | None] = None
     """What a preview says if it covers several databases."""
 

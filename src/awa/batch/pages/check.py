@@ -14,6 +14,7 @@ from uuid import UUID
 from fastapi import Request, Response
 
 from awa.batch import fleet, service, wording
+from awa.batch.advice import still_starting
 from awa.batch.api.operations import confirmed, options_of
 from awa.batch.cli.equivalent_command import bulk_words
 from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
@@ -28,7 +29,6 @@ from awa.batch.pages.form import (
     trial_option,
 )
 from awa.batch.pages.turn_field import TURN_FIELD
-from awa.batch.previewing import still_starting
 from awa.batch.previewing.outline import Outline, jobs_to_change, outline
 from awa.batch.rows import Operation, Preview
 from awa.batch.selecting.plan import Count, Plan, PlanExpired, PlanSubject, tokens_in

@@ -8,10 +8,10 @@ from fastapi import APIRouter, Request, Response
 
 from awa.batch import fleet, service
 from awa.batch.api.items import unmatched_file
+from awa.batch.counting import list_reports
 from awa.batch.pages import check, last_list
 from awa.batch.pages.form import OperationForm, read_operation
 from awa.batch.pages.new import show_form
-from awa.batch.previewing import lists
 from awa.batch.previewing.preview import preview
 from awa.batch.records.parts import refuse_old_ids
 from awa.core.errors import ValidationError, invalid_field
@@ -128,4 +128,6 @@ async def unmatched_of_operation(request: Request, id: str) -> Response:
     """Show the values of an operation's list that matched nothing."""
     async with target_of(request) as target:
         report = await service.unmatched(target, id)
-    return render(request, "batch/unmatched.html", id=id, unmatched=report, reasons=lists.REASONS)
+    return render(
+        request, "batch/unmatched.html", id=id, unmatched=report, reasons=list_reports.REASONS
+    )

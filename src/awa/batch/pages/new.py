@@ -13,6 +13,7 @@ from fastapi import APIRouter, Request, Response
 
 from awa.batch import fleet, wording
 from awa.batch.api.operations import check_may_submit
+from awa.batch.counting import list_reports
 from awa.batch.gates import approval
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.kinds.effects import Effect
@@ -20,7 +21,6 @@ from awa.batch.pages import check as pages
 from awa.batch.pages import last_list
 from awa.batch.pages.check import Check, Refusal, form_context, submit_checked, submit_commands
 from awa.batch.pages.form import OperationForm, read_operation
-from awa.batch.previewing import lists
 from awa.batch.previewing.outline import leaving_out, needing_consent
 from awa.batch.previewing.preview import preview
 from awa.batch.rows import Operation, Preview
@@ -278,7 +278,7 @@ def _third_step(
     consent_cases = [] if check.jobs == full_check.jobs else needing_consent(full_check.preview)
     job_filter = leaving_out(form.filter, consent_cases)
     return {
-        "reasons": lists.REASONS,
+        "reasons": list_reports.REASONS,
         "filter_words": search_text.sentence(job_filter, cause),
         "filter_text": search_text.write(job_filter),
         "asked": consent_cases,

@@ -1,1 +1,1 @@
-"""The preview: the counts, sample and warnings that a person sees before confirming."""
+"""The preview, which counts and then advises, and the outline in which a person reads it."""

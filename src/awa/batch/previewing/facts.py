@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
-from awa.batch.previewing import times
+from awa.batch.counting import times
 from awa.batch.rows import Move, Times
 from awa.core.units.formatting import quantity
 

@@ -11,10 +11,10 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from awa.batch import wording
+from awa.batch.advice.consequence_words import as_warnings
 from awa.batch.kinds import other_states
 from awa.batch.kinds.base import KINDS, UNDO
 from awa.batch.previewing import facts
-from awa.batch.previewing.consequence_words import as_warnings
 from awa.batch.previewing.facts import Fact
 from awa.batch.rows import Consequence, Preview
 from awa.core.query.filter import JobFilter

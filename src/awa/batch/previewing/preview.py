@@ -4,29 +4,35 @@ A preview uses the same filter compiler and the same eligibility rules as the sc
 locks nothing, so workers may take some of the jobs before the operation starts. Its counts are
 exact, which is why a plan token can bind a submission to them.
 
-Each database returns a `Part`: `searching.py` finds its jobs, and `counting.py` counts them. Then
-`totals.py` adds up the parts.
+Each database returns a `Part`: `counting` counts its jobs, and then `advice` warns about them.
+`whole_preview` adds up the parts.
 """
 
 from collections.abc import Mapping
 from functools import partial
 from typing import Any, TypedDict, Unpack
 
+from awa.batch.advice import already_cancelled, general, list_words, whole
+from awa.batch.advice.advise import advise_on_search
+from awa.batch.advice.approvals import with_approval
+from awa.batch.advice.part import Part
+from awa.batch.counting import limit
+from awa.batch.counting.searching import count_selection, select
+from awa.batch.counting.totals import added_up
 from awa.batch.kinds.base import Kind
-from awa.batch.previewing import advice, already_cancelled, limit, lists, still_starting
-from awa.batch.previewing.approvals import with_approval
-from awa.batch.previewing.part import Part
-from awa.batch.previewing.searching import preview_part
-from awa.batch.previewing.totals import added_up
+from awa.batch.previewing import lists
 from awa.batch.records.parts import refuse_old_ids
 from awa.batch.rows import Preview
-from awa.batch.selecting import missing_step, unchecked
+from awa.batch.selecting import missing_step
 from awa.batch.selecting.plan import ParsedOperation
+from awa.batch.selecting.time_limits import PREVIEW_MAX_MS
+from awa.core.checks import PRIORITY_DEFAULT
+from awa.core.db.run import Connection
 from awa.core.fleet.gather import Gathered, as_databases, borrowed, gather, is_fleet, named_errors
 from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.settings import PlanLimits
-from awa.core.warning_codes import Code, coded, without
+from awa.core.warning_codes import Code, coded
 from awa.toolkit.fleet import Target
 
 
@@ -86,7 +92,8 @@ async def preview_jobs(
         refuse_old_ids(databases, operation.filter)
         preview_one = partial(preview_part, operation, rule=rule, **options)
         parts = (await gather(databases, preview_one)).check()
-        if not is_subset and any(part.summary["skipped"] for part in parts.results.values()):
+        has_skips = any(part.counted.summary["skipped"] for part in parts.results.values())
+        if has_skips and not is_subset:
             warnings += coded(Code.SEARCH, await missing_step.check(databases, operation))
         search = operation.filter if masked_filter is None else None
         summary = await whole_preview(
@@ -94,11 +101,11 @@ async def preview_jobs(
         )
     shown_filter = masked_filter or summary["filter"]
     is_rule = rule is not None
-    warnings += advice.about_ineligible(operation.spec, summary, shown_filter, is_rule=is_rule)
-    cancelled_by = [row for part in parts.results.values() for row in part.cancelled_by]
+    warnings += general.about_ineligible(operation.spec, summary, shown_filter, is_rule=is_rule)
+    cancelled_by = [row for part in parts.results.values() for row in part.advice.cancelled_by]
     warnings += already_cancelled.warnings(cancelled_by, shown_filter)
     if search is not None:
-        warnings += lists.warnings(search, summary.get("unmatched"))
+        warnings += list_words.warnings(search, summary.get("unmatched"))
     summary["warnings"] = warnings + summary["warnings"]
     return await with_approval(target, summary, parts, with_policy=with_policy)
 
@@ -118,21 +125,37 @@ async def whole_preview(
     databases = as_databases(target)
     parts = gathered.check().results
     name_check = await remarks.check(databases, search, without=databases.keys() - parts.keys())
+    counted = {name: part.counted for name, part in parts.items()}
     if name_check.matches_nothing:  # so there was nothing to count
-        for name, part in parts.items():
-            parts[name] = part.having(ineligible={}, uncounted_states=[])
+        for name, tally in counted.items():
+            counted[name] = tally.having(ineligible={}, uncounted_states=[])
     if max_jobs:
-        parts.update(await limit.limited_parts(databases, parts, max_jobs))
-    summary = added_up(gathered)
-    queue_warnings = remarks.by_database({name: part.of_queues for name, part in parts.items()})
-    warnings = queue_warnings + coded(Code.SEARCH, name_check.remarks)
+        counted |= await limit.limited_parts(databases, counted, max_jobs)
+    summary = added_up(counted, gathered.unreachable)
+
+    parts = {name: Part(counted[name], part.advice) for name, part in parts.items()}
+    summary = whole.with_warnings(summary, parts, search, name_check.remarks, max_jobs)
     if is_fleet(databases) and not is_subset:
-        warnings = await advice.about_unlisted_databases(databases, summary) + warnings
-    # An undo doesn't count the jobs that are too large for its search.
-    if search and not summary["unchecked"] and not summary.get("undo_of"):
-        warnings = without(warnings, Code.LARGE_ARGS)
-    are_held = any(part.change.spec.name == "hold" for part in parts.values())
-    warnings += unchecked.warnings(summary["unchecked"], are_held=are_held)
-    is_limited = max_jobs is not None and max_jobs < summary["total_matched"]
-    warnings += still_starting.added_up(parts.values(), is_limited=is_limited)
-    return summary | {"warnings": warnings + summary["warnings"]}
+        unlisted = await general.about_unlisted_databases(databases, summary)
+        summary["warnings"] = unlisted + summary["warnings"]
+    return summary
+
+
+async def preview_part(
+    operation: ParsedOperation,
+    database: str,
+    conn: Connection,
+    *,
+    plan_limits: PlanLimits | None = None,
+    max_ms: int = PREVIEW_MAX_MS,
+    rule: Kind | None = None,
+    among: str | None = None,
+    priority: int = PRIORITY_DEFAULT,
+) -> Part:
+    """Preview an operation in one database. A continuation selects only `among` some ids."""
+    selection = await select(conn, operation, among, max_ms)
+    counted = await count_selection(conn, selection, rule, plan_limits=plan_limits, max_ms=max_ms)
+    advice = await advise_on_search(
+        conn, database, selection, counted, max_ms=max_ms, priority=priority
+    )
+    return Part(counted, advice)

@@ -44,6 +44,6 @@ async def in_words(target: Target, operation: Operation) -> str | None:
 
 async def _of_workflows(conn: Connection) -> float | None:
     """Return for how many seconds a cancellation has no effect on workflows, if there are any."""
-    if not await run.value(conn, "previewing/any_workflows"):
+    if not await run.value(conn, "selecting/any_workflows"):
         return None
     return float(await run.value(conn, "awa.workflow_undo_s"))

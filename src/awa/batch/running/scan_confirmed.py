@@ -11,9 +11,9 @@ from functools import partial
 from typing import Final
 
 from awa.batch.operation import BatchOperation
-from awa.batch.previewing.time_limits import rows_if_quick
 from awa.batch.selecting.candidates import matching
 from awa.batch.selecting.plan import ParsedOperation
+from awa.batch.selecting.time_limits import rows_if_quick
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.query.filter import is_by_id

@@ -18,9 +18,9 @@ from psycopg.types.json import Jsonb
 
 from awa.batch import metrics
 from awa.batch.erasing import last_phase
-from awa.batch.gates import approval
+from awa.batch.gates import approval, indirect_stops
+from awa.batch.gates.descendants import count_descendants
 from awa.batch.operation import BatchOperation, OperationState, operation_from_row
-from awa.batch.previewing import indirect_stops, relatives
 from awa.batch.records import read as batch
 from awa.batch.records import remaining
 from awa.batch.running import scan_confirmed
@@ -173,7 +173,7 @@ async def _needs_approval_now(
     if counted_jobs is None:
         return await apply_policy(conn, operation.id, subject, jobs)
     confirmed_by = None if operation.confirmed is None else operation.id
-    descendants = await relatives.descendants(conn, subject, jobs.read, confirmed_by)
+    descendants = await count_descendants(conn, subject, jobs.read, confirmed_by)
     why = await indirect_stops.reason(conn, subject, jobs, descendants)
     if descendants <= counted_descendants and why is None:
         return False

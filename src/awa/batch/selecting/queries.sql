@@ -81,3 +81,9 @@ SELECT set_config('enable_nestloop', 'off', true)
 -- index: batch_operations primary key
 -- params: ids
 SELECT o.* FROM awa.batch_operations o WHERE o.id = ANY (%(ids)s::uuid[])
+
+
+-- name: any_workflows
+-- Returns whether any workflow has a journal.
+-- index: workflow_steps primary key
+SELECT (SELECT min(s.id) FROM awa.workflow_steps s) IS NOT NULL AS has_workflows

@@ -3,9 +3,9 @@
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
+from awa.batch.advice import taken_jobs
+from awa.batch.advice.general import about_queues
 from awa.batch.kinds.cancel import Cancel
-from awa.batch.previewing import taken_jobs
-from awa.batch.previewing.advice import about_queues
 from awa.batch.records.parts import parts_of
 from awa.batch.rows import Operation
 from awa.core.db import run

@@ -12,7 +12,7 @@ from psycopg import sql
 from awa.batch import kinds
 from awa.batch.consequences.change import Change
 from awa.batch.kinds.base import UNDO
-from awa.batch.previewing import consequence_counts as cases
+from awa.batch.selecting import consequence_counts as cases
 from awa.batch.selecting.candidates import Candidates, count_of, values_after
 from awa.batch.selecting.plan import Count, PlanSubject
 from awa.core.db import run

@@ -21,15 +21,15 @@ from psycopg import sql
 from psycopg.types.json import Jsonb
 
 from awa.batch import kinds
-from awa.batch.gates import approval
+from awa.batch.gates import approval, indirect_stops
+from awa.batch.gates.descendants import count_descendants
 from awa.batch.gates.trial import new_trial
 from awa.batch.kinds.base import UNDO
 from awa.batch.operation import SubmitOptions
-from awa.batch.previewing import indirect_stops, relatives
-from awa.batch.previewing.time_limits import PREVIEW_MAX_MS
 from awa.batch.selecting import plan
 from awa.batch.selecting.candidates import Candidates, candidates, count_of
 from awa.batch.selecting.plan import Bound, Count, ParsedOperation, Plan, PlanSubject
+from awa.batch.selecting.time_limits import PREVIEW_MAX_MS
 from awa.batch.submitting import skips
 from awa.batch.submitting.drift import PlanDrifted, drift_between
 from awa.core.checks import (
@@ -123,9 +123,7 @@ class Submission:
         async with self._reading(conn):
             jobs = await jobs.narrowed(conn)
             count, _ = count_of(stored or await jobs.read(conn, jobs.counts))
-            return count.jobs, await relatives.descendants(
-                conn, self.subject, jobs.read, confirmed_by
-            )
+            return count.jobs, await count_descendants(conn, self.subject, jobs.read, confirmed_by)
 
     @property
     def for_policy(self) -> approval.PolicySubject:
@@ -367,7 +365,7 @@ async def apply_policy(
     """
     counts = stored or await jobs.read(conn, jobs.counts)
     confirmed_by = operation_id if stored and subject.op_kind != UNDO else None
-    descendants = await relatives.descendants(conn, subject, jobs.read, confirmed_by)
+    descendants = await count_descendants(conn, subject, jobs.read, confirmed_by)
     why = why or await indirect_stops.reason(conn, subject, jobs, descendants)
     if not await approval.is_needed(conn, operation_id, count_of(counts)[0].jobs, descendants, why):
         await approval.note_preview(conn, operation_id, counts, descendants)

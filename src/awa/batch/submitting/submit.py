@@ -16,10 +16,12 @@ from uuid import UUID, uuid4, uuid5
 from psycopg.types.json import Jsonb
 
 from awa.batch import wording
-from awa.batch.gates import approval
+from awa.batch.advice import unpreviewed
+from awa.batch.counting import limit
+from awa.batch.gates import approval, indirect_stops
 from awa.batch.gates.trial import JOBS_DEFAULT
 from awa.batch.kinds.cancel import Cancel
-from awa.batch.previewing import indirect_stops, limit, lists, unpreviewed
+from awa.batch.previewing import lists
 from awa.batch.records import read
 from awa.batch.records.parts import (
     get,

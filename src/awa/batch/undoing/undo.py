@@ -20,7 +20,12 @@ from uuid import UUID
 
 from psycopg import sql
 
+from awa.batch.advice import relatives
+from awa.batch.advice.advise import advise
+from awa.batch.advice.approvals import with_approval
+from awa.batch.advice.part import Part
 from awa.batch.consequences.change import Change
+from awa.batch.counting.count import count
 from awa.batch.kinds.base import UNDO, get
 from awa.batch.kinds.calls import SAMPLE, Comparison
 from awa.batch.kinds.set_kind import SetKind
@@ -28,12 +33,8 @@ from awa.batch.kinds.sources import EVERYTHING
 from awa.batch.kinds.undo import Undo, undo_spec
 from awa.batch.kinds.undo import check_undoable as check_kind
 from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState
-from awa.batch.previewing import lists, relatives
-from awa.batch.previewing.approvals import with_approval
-from awa.batch.previewing.counting import preview_candidates
-from awa.batch.previewing.part import Part
+from awa.batch.previewing import lists
 from awa.batch.previewing.preview import whole_preview
-from awa.batch.previewing.time_limits import PREVIEW_MAX_MS, rows_if_quick
 from awa.batch.records import chains, parts, read
 from awa.batch.records.read import hold, no_such_operation
 from awa.batch.records.short_ids import resolve
@@ -41,6 +42,7 @@ from awa.batch.records.undo_advice import UndoScope
 from awa.batch.rows import Operation, Preview, UndoSummary
 from awa.batch.selecting.candidates import Candidates, Counts, matching
 from awa.batch.selecting.plan import PlanSubject, refuse_copied
+from awa.batch.selecting.time_limits import PREVIEW_MAX_MS, rows_if_quick
 from awa.batch.submitting.submission import Options, Submission, submit_params
 from awa.batch.submitting.submit import submit_to
 from awa.core.command import Command
@@ -335,7 +337,7 @@ async def _preview_part(
     target = await _target(conn, operation, filter=filter, also_ran=also_ran)
     spec = Undo.parse(target.subject.spec)
     jobs = await target.candidates(conn, max_ms)
-    part = await preview_candidates(
+    counted = await count(
         conn,
         target.subject,
         Change(spec),
@@ -344,19 +346,25 @@ async def _preview_part(
         plan_limits=plan_limits,
         max_ms=max_ms,
     )
-    read = partial(run.rows, conn, "previewing/undone_relatives", {"id": operation["id"]})
-    count = partial(rows_if_quick, conn, read)
-    family_warnings = await relatives.warnings(conn, get(spec.op_kind).undo_relatives, count)
-    warnings = spec.warnings() if part.summary["total_matched"] else []
+    advice = await advise(conn, counted, max_ms=max_ms)
+    read = partial(run.rows, conn, "advice/undone_relatives", {"id": operation["id"]})
+    count_relatives = partial(rows_if_quick, conn, read)
+    family_warnings = await relatives.warnings(
+        conn, get(spec.op_kind).undo_relatives, count_relatives
+    )
+    warnings = spec.warnings() if counted.summary["total_matched"] else []
     ordered = partial(run.rows, conn, "undoing/ordered_job", {"id": operation["id"]})
     if warnings and await rows_if_quick(conn, ordered) != []:
         warnings = [f"{warnings[0]} Newer jobs with the same ordering key may run before them."]
-    findings = [*part.findings, *family_warnings, *await _of_same_effect(conn, spec, jobs, max_ms)]
+    findings = [
+        *advice.findings,
+        *family_warnings,
+        *await _of_same_effect(conn, spec, jobs, max_ms),
+    ]
     if is_member(database):
         findings = [reworded(text, for_database(text, database)) for text in findings]
-    return replace(part, findings=findings).having(
-        undo_of=operation["id"], warnings=coded(Code.EFFECT_OF_KIND, warnings)
-    )
+    advice = replace(advice, findings=findings, of_kind=coded(Code.EFFECT_OF_KIND, warnings))
+    return Part(counted.having(undo_of=operation["id"]), advice)
 
 
 async def _of_same_effect(conn: Connection, undo: Undo, jobs: Candidates, max_ms: int) -> list[str]:
@@ -365,7 +373,7 @@ async def _of_same_effect(conn: Connection, undo: Undo, jobs: Candidates, max_ms
         async with jobs.reading(conn, max_ms, "nothing was changed"):
             (sample,) = await jobs.read(conn, "kinds/restored_calls", **SAMPLE)
         return Comparison(sample).of_undo()
-    may_cancel = get(undo.op_kind).descendants and await run.value(conn, "previewing/any_workflows")
+    may_cancel = get(undo.op_kind).descendants and await run.value(conn, "selecting/any_workflows")
     if not (may_cancel or undo.op_kind == SetKind.name):
         return []
     warnings = []
@@ -373,9 +381,9 @@ async def _of_same_effect(conn: Connection, undo: Undo, jobs: Candidates, max_ms
         for row in await jobs.read(conn, "undoing/same_effect", limit=EFFECTS_MAX_COUNT):
             spec = get(row["op_kind"]).parse(row["spec"])
             read = partial(matching(spec, JobFilter()).only(row["ids"]).read, conn)
-            count = partial(rows_if_quick, conn, partial(read, "previewing/relatives"))
+            count_relatives = partial(rows_if_quick, conn, partial(read, "advice/relatives"))
             warnings += spec.warnings() + await spec.findings(read)
-            warnings += await relatives.warnings(conn, spec.relatives, count)
+            warnings += await relatives.warnings(conn, spec.relatives, count_relatives)
     return coded(Code.EFFECT_OF_KIND, dict.fromkeys(warnings))
 
 

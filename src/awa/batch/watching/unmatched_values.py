@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from awa.batch import service
+from awa.batch.advice import list_words
 from awa.batch.operation import FINAL_OPERATION_STATES
-from awa.batch.previewing import lists
 from awa.batch.rows import Operation
 from awa.core.errors import Conflict, Forbidden
 from awa.core.query.filter import JobFilter
@@ -28,7 +28,7 @@ async def sentences(target: Target, operation: Operation) -> list[str]:
         report = await service.unmatched(target, operation["id"])
     except (Conflict, Forbidden):  # it ended before its scan, or the values are erased or hidden
         return []
-    missed = coded(Code.UNMATCHED_VALUES, lists.summary(JobFilter(), report))
+    missed = coded(Code.UNMATCHED_VALUES, list_words.summary(JobFilter(), report))
     if unchanged := (operation["total_matched"] or 0) - operation["processed"]:
         verb = "was" if unchanged == 1 else "were"
         missed.append(f"{quantity(unchanged)} {verb} found, but not changed.")

@@ -24,8 +24,8 @@ from django.urls import path, reverse
 from django.utils.timezone import get_current_timezone
 
 from awa.batch import headline, holds, kinds, preview_outline
+from awa.batch.advice import still_starting
 from awa.batch.fleet import may_hold
-from awa.batch.previewing import still_starting
 from awa.batch.previewing.preview import preview
 from awa.batch.records.read import operations_page
 from awa.batch.submitting.submit import submit

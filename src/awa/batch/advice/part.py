@@ -1,0 +1,33 @@
+"""The counts and the warnings of a preview in one database."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from awa.batch.counting.tally import Tally
+from awa.core.db.run import Row
+
+
+@dataclass(frozen=True, slots=True)
+class Advice:
+    """The warnings of one database, apart by the way in which a fleet merges them."""
+
+    findings: Sequence[str]
+    """The warnings whose numbers can't be added to the numbers of other databases."""
+    of_queues: Sequence[str]
+    """Why the jobs would wait in their new queues."""
+    of_workers: str | None
+    """The warning that workers keep starting the jobs."""
+    has_jobs_behind: bool
+    """True if a hold would let other jobs start, which wait behind these."""
+    of_kind: Sequence[str] = ()
+    """The warnings that don't name their database, such as that a change can't be undone."""
+    cancelled_by: Sequence[Row] = ()
+    """For a cancellation, the operations that have already cancelled some matching jobs."""
+
+
+class Part(NamedTuple):
+    """The preview of one database."""
+
+    counted: Tally
+    advice: Advice

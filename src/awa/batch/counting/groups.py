@@ -1,0 +1,88 @@
+"""Count the jobs of a change in groups of similar jobs, so that one pass yields all totals."""
+
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from psycopg import sql
+
+from awa.batch.consequences.change import Change
+from awa.batch.selecting.candidates import Candidates, Counts, values_after
+from awa.batch.selecting.consequence_counts import Counted
+from awa.batch.selecting.plan import Bound, Count
+from awa.core.db.run import Connection, Row
+
+DIMENSIONS: Final = ("queue", "kind", "state", "priority")
+
+
+@dataclass(frozen=True, slots=True)
+class Groups:
+    """The rows of `counting/groups`."""
+
+    matched: list[Row]
+    ineligible: Counts
+    """For an undo, the jobs that it can't restore, by reason."""
+
+    def by(self, column: str) -> Counts:
+        """Count the matched jobs by the values of a column, the most frequent first."""
+        counts: Counts = defaultdict(int)
+        for group in self.matched:
+            counts[str(group[column])] += group["jobs"]
+        return dict(sorted(counts.items(), key=lambda pair: (-pair[1], pair[0])))
+
+    @property
+    def changing(self) -> list[Row]:
+        """The groups whose jobs would change."""
+        return [group for group in self.matched if group["stays"] is None]
+
+    @property
+    def count(self) -> Count:
+        """The totals that a plan token signs."""
+        by_skip_reason = self.by("stays")
+        return Count(
+            sum(by_skip_reason.values()),
+            by_skip_reason.get("noop", 0),
+            self.by("queue"),
+            self.by("state"),
+        )
+
+    @property
+    def bound(self) -> Bound:
+        """The bound that separates these jobs from later ones."""
+        return Bound(
+            max((group["last_id"] for group in self.matched), default=0),
+            max(filter(None, (group["since"] for group in self.matched)), default=None),
+        )
+
+
+async def read(conn: Connection, change: Change, jobs: Candidates, *, hints: bool) -> Groups:
+    """Count the jobs. With `hints`, also by the ties that they may have."""
+    if jobs.why_not is not None:
+        jobs = replace(jobs, where=sql.SQL("true"))
+    fragments = {
+        "after": values_after(change),
+        "hints": sql.SQL(change.hints if hints else "0"),
+        "skip_reason": sql.SQL(change.skip_reason),
+        "why_not": jobs.why_not or sql.SQL("NULL::text"),
+        "ended_at": jobs.ended_at,
+    }
+    rows = await jobs.read(conn, "counting/groups", fragments)
+    ineligible: Counter[str] = Counter()
+    for row in rows:
+        if row["why_not"]:
+            ineligible[row["why_not"]] += row["jobs"]
+    return Groups([row for row in rows if not row["why_not"]], dict(ineligible.most_common()))
+
+
+async def without_skipped(
+    conn: Connection, change: Change, jobs: Candidates, counted: Sequence[Counted]
+) -> Candidates:
+    """Return the jobs without those that the kind's own SQL will skip, which no group shows."""
+    skips = [case.applied for case in counted if case.jobs and case.applied.case.is_checked_by_kind]
+    if not skips or jobs.before_comparison:
+        return jobs
+    cases = (f"CASE WHEN {skip.hint or 'true'} THEN {skip.condition} END" for skip in skips)
+    fragments = {"is_skipped": sql.SQL(" OR ".join(cases)), "after": values_after(change)}
+    (row,) = await jobs.read(conn, "consequences/not_skipped", fragments)
+    return jobs.only(row["ids"])

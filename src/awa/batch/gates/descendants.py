@@ -1,0 +1,31 @@
+"""Count the descendants of workflows, which an approval policy adds to an operation's jobs."""
+
+from collections.abc import Awaitable, Callable
+from uuid import UUID
+
+from awa.batch.kinds.base import UNDO, get
+from awa.batch.selecting.plan import PlanSubject
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+
+
+async def count_descendants(
+    conn: Connection,
+    subject: PlanSubject,
+    read: Callable[..., Awaitable[list[Row]]],
+    confirmed_for: UUID | None = None,
+) -> int:
+    """Return how many other jobs an operation would change, because their workflows are selected.
+
+    `read` queries the selected jobs. With `confirmed_for`, only that operation's jobs count.
+    """
+    # An undo may undo another one, so it can go either way.
+    is_undo = subject.op_kind == UNDO
+    fate = get(subject.spec["op_kind"] if is_undo else subject.op_kind).descendants
+    cancels, revives = (
+        fate == word or (is_undo and bool(fate)) for word in ("cancelled", "revived")
+    )
+    if not (cancels or revives) or not await run.value(conn, "selecting/any_workflows"):
+        return 0
+    params = {"operation": confirmed_for, "cancels": cancels, "revives": revives}
+    return int((await read(conn, "gates/descendants", **params))[0]["jobs"])
