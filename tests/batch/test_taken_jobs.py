@@ -1,6 +1,7 @@
 """An operation that takes jobs out of a search meets a hold, a limit, a pause or a cancellation."""
 
 import asyncio
+import json
 import shlex
 from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta
@@ -14,6 +15,7 @@ from awa.batch.cli.hold_choice import NOTICE
 from awa.batch.controlling import control
 from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
+from awa.batch.submitting.turns import Rivals
 from awa.batch.undoing.undo import undo
 from awa.batch.watching.progress import operation_status
 from awa.core.errors import TooSlow
@@ -250,6 +252,15 @@ async def test_slow_comparison_still_names_the_operation(conn, client, taking, m
     assert code_of(warning) is Code.TURN_TO_CHOOSE
 
 
+async def test_rivals_are_data_that_a_preview_has_only_on_request(conn, taking):
+    move, search = await taking()
+    public = await preview(conn, "cancel", search, {})
+    asked = await preview(conn, "cancel", search, {}, with_rivals=True)
+    assert asked.keys() - public.keys() == {"rivals"}
+    assert asked["warnings"] == public["warnings"]
+    assert Rivals.of(asked | {"warnings": []}) == Rivals((move["id"],), move["priority"], False)
+
+
 async def test_pages_link_to_the_operation_while_it_takes_jobs(
     conn, client, runner, taking, console
 ):
@@ -363,6 +374,17 @@ async def test_terminal_asks_before_a_continuation(conn, runner, command, answer
     answering("1", "y")
     await command(f"bulk continue {first['id']}")
     assert await outcome(conn, runner, move) == {"cancelled": 3}
+
+
+async def test_console_asks_before_a_continuation_and_json_has_no_rivals(
+    conn, runner, console, command
+):
+    await add_jobs(conn, 3)
+    first = await operate(conn, runner, "cancel", {}, QUEUE, max_jobs=1)
+    await stalled(conn, runner, *MOVE, state="running")
+    assert (await console.get(f"/operations/{first['id']}/continue")).says("is taking away?")
+    for words in f"continue {first['id']}", "cancel queue:default":
+        assert "rivals" not in json.loads(await command(f"bulk {words} --preview --json"))
 
 
 @pytest.mark.parametrize("answers", [["n"], ["", "y", "3"], ["1", "n"]])

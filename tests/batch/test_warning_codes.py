@@ -34,7 +34,7 @@ def types_of_warnings(result):
     ],
 )
 def test_warning_keeps_its_code_and_operation(change):
-    warning = Coded(Code.OVERLAP, "To see it: awa bulk list", (Mention(uuid4(), "the move", 2),))
+    warning = Coded(Code.OVERLAP, "To see it: awa bulk list", (Mention(uuid4(), "the move"),))
     changed = change(warning)
     assert (changed.code, changed.mentions) == (warning.code, warning.mentions)
 

@@ -337,7 +337,9 @@ async def unsealed(target: Target, token: str, subject: PlanSubject) -> tuple[Pl
     return replace(first, count=Count(**{name: total(counts, name) for name in counts[0]})), now
 
 
-async def preview_missing(target: Target, operation_id: UUID | str, **limits: Any) -> Preview:
+async def preview_missing(
+    target: Target, operation_id: UUID | str, *, with_rivals: bool = False, **limits: Any
+) -> Preview:
     """Preview the parts of an operation that haven't been submitted. Raises Conflict."""
     databases = _fleet(target)
     operation = await get(target, operation_id)
@@ -358,10 +360,12 @@ async def preview_missing(target: Target, operation_id: UUID | str, **limits: An
         )
     elif operation["continues"] is not None:
         preview = await (await Continuation.of(target, operation["continues"])).preview(
-            missing, **limits
+            missing, with_rivals=with_rivals, **limits
         )
     else:
-        preview = await preview_jobs(missing, **stored, masked_filter=masked_filter, **limits)
+        preview = await preview_jobs(
+            missing, **stored, masked_filter=masked_filter, with_rivals=with_rivals, **limits
+        )
     # Values in the filter of `operation` may be masked, and must stay so in the preview.
     for part in (preview, *preview["databases"].values()):
         part["filter"] = operation["filter"]

@@ -71,7 +71,6 @@ class Mention(NamedTuple):
 
     id: UUID
     name: str
-    priority: int
 
 
 class Coded(str):

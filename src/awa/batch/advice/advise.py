@@ -53,13 +53,13 @@ async def advise(
         has_jobs_behind = await jobs_behind.would_start(conn, change, counted.changing)
     if not change.is_rule:
         warnings += await general.about_freeze(conn)
-    warnings = await overlaps.warnings(conn, change, jobs, priority) + warnings
+    rivals, of_overlaps = await overlaps.compare(conn, change, jobs, priority)
     warnings += running_jobs.warnings(change, jobs, summary["ineligible"])
     warnings += running_jobs.about_handlers(change.spec, counted.by_state)
     new_queues = [summary["spec"].get("queue"), *(move["to_queue"] for move in summary["moves"])]
     new_kinds = {summary["spec"].get("kind") or group["kind"] for group in counted.changing}
     of_queues = await general.about_queues(conn, new_queues, new_kinds)
-    return Advice(warnings, of_queues, of_workers, has_jobs_behind)
+    return Advice(of_overlaps + warnings, of_queues, of_workers, has_jobs_behind, rivals)
 
 
 async def advise_on_search(

@@ -71,4 +71,4 @@ def warnings(rows: Iterable[Row], shown_filter: Mapping[str, Any]) -> list[str]:
 
 def _mention(row: Row) -> Mention:
     by = f" by {row['submitted_by']}" if row["submitted_by"] else ""
-    return Mention(row["id"], f"operation {short(row['id'])}{by}", row["priority"])
+    return Mention(row["id"], f"operation {short(row['id'])}{by}")

@@ -18,8 +18,7 @@ WITH cancelled AS MATERIALIZED (
      WHERE operation.processed > 0
        AND (awa.kind_is(operation.op_kind, 'cancels') OR operation.undo_of IS NOT NULL)
 )
-SELECT (operation).id, (operation).submitted_by, (operation).submitted_at, (operation).priority,
-       true AS is_sure
+SELECT (operation).id, (operation).submitted_by, (operation).submitted_at, true AS is_sure
   FROM cancelling_operations
  WHERE EXISTS (
        SELECT FROM awa.items_among(operation, ARRAY(SELECT id FROM cancelled)) item
@@ -36,7 +35,7 @@ SELECT (operation).id, (operation).submitted_by, (operation).submitted_at, (oper
 -- index: batch_operations (submitted_at, id)
 -- bound: `recent` operations
 -- params: recent (operations to consider), limit
-SELECT id, submitted_by, submitted_at, priority, false AS is_sure
+SELECT id, submitted_by, submitted_at, false AS is_sure
   FROM (SELECT * FROM awa.batch_operations ORDER BY submitted_at DESC LIMIT %(recent)s) operation
  WHERE processed > 0 AND awa.kind_is(op_kind, 'cancels')
  ORDER BY submitted_at DESC

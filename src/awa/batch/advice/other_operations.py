@@ -60,13 +60,18 @@ class OtherOperation:
             return f"the unapproved {name}"
         return f"the scheduled {name}" if self.is_scheduled else f"the {name}"
 
+    @property
+    def mention(self) -> Mention:
+        """Its ID and its name, for a link."""
+        return Mention(self.operation.id, self.name)
+
     def command(self, verb: str) -> Command:
         """Return a command that takes its ID."""
         return Command.of("bulk", verb, short(self.operation.id))
 
     def warning(self, code: Code, text: str) -> Coded:
         """Return a warning about it."""
-        return Coded(code, text, (Mention(self.operation.id, self.name, self.operation.priority),))
+        return Coded(code, text, (self.mention,))
 
 
 async def read(conn: Connection) -> list[Row]:

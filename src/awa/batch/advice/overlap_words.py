@@ -5,6 +5,7 @@ the consequence, and ends with the way to avoid it.
 """
 
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 from awa.batch import holds
 from awa.batch.advice.other_operations import OtherOperation
@@ -18,7 +19,21 @@ from awa.core.query.filter import JobFilter
 from awa.core.query.searching.filter_arguments import bulk_command
 from awa.core.states import JobState
 from awa.core.units.formatting import quantity
-from awa.core.warning_codes import Code
+from awa.core.warning_codes import Code, Mention
+
+
+class Rival(NamedTuple):
+    """An operation that takes jobs from a cancellation, which could go first or wait for it."""
+
+    operation: Mention
+    priority: int
+    yields_to_hold: bool
+    """True if it takes no jobs from a cancellation that holds them, as a retry doesn't."""
+
+    @property
+    def code(self) -> Code:
+        """The code of the warning about it."""
+        return Code.HOLD_DECIDES_TURN if self.yields_to_hold else Code.TURN_TO_CHOOSE
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,12 +83,16 @@ class Overlap:
         skips_changed = is_undo or (only_moves and not other.is_scheduled)
         return self.own.sets_same_column(other.footprint) and not skips_changed
 
+    @property
+    def rival(self) -> Rival | None:
+        """The other operation, if the operator can choose which of the two gets the jobs."""
+        if not self._has_two_readings:
+            return None
+        return Rival(self.other.mention, self.other.operation.priority, self._goes_first_with_hold)
+
     def about_taken_jobs(self) -> str:
         """Return the warning about the jobs that the other operation takes out of the search."""
         other = self.other
-        code = Code.TURN_TO_CHOOSE if self._has_two_readings else Code.JOBS_TAKEN
-        if self._has_two_readings and self._goes_first_with_hold:
-            code = Code.HOLD_DECIDES_TURN
         if self.goes_first:
             text = (
                 f"This also cancels the jobs that {other.name} is to take out of the search. To "
@@ -91,7 +110,7 @@ class Overlap:
             if other.operation.priority > PRIORITY_FIRST:
                 text += f"submit with priority {PRIORITY_FIRST} (--operation-priority), or "
             text += f"pause it: {other.command('pause')}"
-        return other.warning(code, text)
+        return other.warning(self.rival.code if self.rival else Code.JOBS_TAKEN, text)
 
     def about_jobs_taken_earlier(self, taken: JobFilter | None) -> str:
         """Warn that a cancellation misses the jobs that the other operation has taken so far.

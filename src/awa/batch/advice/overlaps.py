@@ -15,7 +15,7 @@ from awa.batch.advice.other_operations import (
     MORE,
     NAMED_MAX_OPERATIONS,
 )
-from awa.batch.advice.overlap_words import Overlap
+from awa.batch.advice.overlap_words import Overlap, Rival
 from awa.batch.advice.shared_jobs import SharedJobs, has_hidden_search
 from awa.batch.consequences.change import Change
 from awa.batch.kinds.cancel import Cancel
@@ -36,14 +36,16 @@ from awa.core.query.redaction.stored_filters import has_hidden_values
 COMPARISON_MAX_S: Final = 5.0
 
 
-async def warnings(conn: Connection, change: Change, jobs: Candidates, priority: int) -> list[str]:
-    """Return a warning for each operation that overlaps with a change of these jobs.
+async def compare(
+    conn: Connection, change: Change, jobs: Candidates, priority: int
+) -> tuple[list[Rival], list[str]]:
+    """Return the rivals of a change of these jobs, and a warning for each operation that overlaps.
 
     `priority` is the priority with which the change would be submitted.
     """
     rows = [] if change.is_rule else await other_operations.read(conn)
     if not rows:
-        return []
+        return [], []
     own = await _own_footprint(conn, change)
     until_s = monotonic() + COMPARISON_MAX_S
     selected = SharedJobs(conn, jobs, until_s)
@@ -53,14 +55,20 @@ async def warnings(conn: Connection, change: Change, jobs: Candidates, priority:
         ended_jobs = replace(matching(change.spec, change.filter), jobs=ended)
         left_out = SharedJobs(conn, ended_jobs, until_s)
 
+    rivals: list[Rival] = []
     texts: list[str] = []
     async for other in other_operations.comparable(conn, rows):
         if len(texts) >= NAMED_MAX_OPERATIONS:
-            return [*texts, MORE]
+            return rivals, [*texts, MORE]
         if own.can_share_jobs(other.footprint):
             overlap = Overlap(change.spec, own, priority, other)
-            texts += await _about(conn, overlap, change.filter, selected, left_out)
-    return [*texts, MORE] if len(rows) > COMPARED_MAX_OPERATIONS else texts
+            takes, remarks = await _examine(conn, overlap, change.filter, selected, left_out)
+            if takes:
+                texts.append(overlap.about_taken_jobs())
+            if takes and overlap.rival:
+                rivals.append(overlap.rival)
+            texts += remarks
+    return rivals, [*texts, MORE] if len(rows) > COMPARED_MAX_OPERATIONS else texts
 
 
 async def _own_footprint(conn: Connection, change: Change) -> Footprint:
@@ -90,14 +98,17 @@ async def _search_for_taken(
     return suggestions.after(search, [change], operation_id=short(other.id))
 
 
-async def _about(
+async def _examine(
     conn: Connection,
     overlap: Overlap,
     search: JobFilter | None,
     selected: SharedJobs,
     left_out: SharedJobs | None,
-) -> list[str]:
-    """Return the warnings about one operation. `left_out` are a cancellation's ended jobs."""
+) -> tuple[bool, list[str]]:
+    """Return whether an operation takes jobs out of the search, and the other warnings about it.
+
+    `left_out` are a cancellation's ended jobs.
+    """
     other = overlap.other.operation
     may_take = search is not None and overlap.may_lose_jobs
     try:
@@ -116,8 +127,8 @@ async def _about(
             restarts or takes or await selected.are_awaited_by(other, with_skipped=overlap.waits)
         )
     except TooSlow:
-        return [overlap.about_taken_jobs() if may_take else overlap.about_timeout()]
-    texts = [overlap.about_taken_jobs()] if takes else []
+        return may_take, [] if may_take else [overlap.about_timeout()]
+    texts = []
     if search is not None and would_take and overlap.may_have_lost_jobs:
         taken_jobs = await _search_for_taken(conn, overlap, search, selected)
         texts.append(overlap.about_jobs_taken_earlier(taken_jobs))
@@ -128,4 +139,4 @@ async def _about(
         texts.append(overlap.about_left_out_jobs())
     elif shares and not takes:
         texts.append(overlap.about_shared_jobs())
-    return texts
+    return takes, texts

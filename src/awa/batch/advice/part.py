@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from awa.batch.advice.overlap_words import Rival
 from awa.batch.counting.tally import Tally
 from awa.core.db.run import Row
 
@@ -20,6 +21,8 @@ class Advice:
     """The warning that workers keep starting the jobs."""
     has_jobs_behind: bool
     """True if a hold would let other jobs start, which wait behind these."""
+    rivals: Sequence[Rival]
+    """The operations that a cancellation could overtake. Each has a warning in `findings`."""
     of_kind: Sequence[str] = ()
     """The warnings that don't name their database, such as that a change can't be undone."""
     cancelled_by: Sequence[Row] = ()

@@ -75,7 +75,8 @@ def continue_operation(
         del options["priority"]
 
     async def work(session: Session) -> None:
-        preview = bound(session, preview_continuation, operation_id, options)
+        asks = not only_preview
+        preview = bound(session, preview_continuation, operation_id, options, with_rivals=asks)
         if only_preview:
             again = Command.of("bulk", "continue", operation_id, *_given_options(context))
             show_preview(session.out, with_fixed_search(await preview()), again, flags.max_jobs)

@@ -116,7 +116,7 @@ async def submit_missing(
     follow: Follow = False,
 ) -> None:
     """Preview and submit the parts of an operation for databases that were unreachable."""
-    preview = bound(session, service.preview_missing, operation_id)
+    preview = bound(session, service.preview_missing, operation_id, with_rivals=True)
     submit = bound(session, service.submit_missing, operation_id)
     await confirm_and_submit(session, preview, submit, Flags(yes=yes, follow=follow))
 

@@ -195,7 +195,12 @@ async def submit_one(
 
     async def preview(*declined: Consequence) -> Preview:
         count = bound(
-            session, previews.preview, op_kind, max_jobs=flags.max_jobs, priority=flags.priority
+            session,
+            previews.preview,
+            op_kind,
+            max_jobs=flags.max_jobs,
+            priority=flags.priority,
+            with_rivals=True,
         )
         summary = await count(leaving_out(job_filter, declined), spec)
         if after is None and not declined:

@@ -94,7 +94,13 @@ class Continuation:
         return next(iter(gathered.check().results.values())).subject
 
     async def preview(
-        self, target: Target, *, is_subset: bool = False, max_jobs: int | None = None, **limits: Any
+        self,
+        target: Target,
+        *,
+        is_subset: bool = False,
+        max_jobs: int | None = None,
+        with_rivals: bool = False,
+        **limits: Any,
     ) -> Preview:
         """Preview the continuation. The approval policy isn't applied to a subset."""
 
@@ -109,7 +115,7 @@ class Continuation:
         async with located(target, self.first_id) as (_, databases):
             gathered = parts.undoable(await gather(databases, of_database))
         preview = await whole_preview(
-            target, gathered, None, is_subset=is_subset, max_jobs=max_jobs
+            target, gathered, None, is_subset=is_subset, max_jobs=max_jobs, with_rivals=with_rivals
         )
         return await with_approval(target, preview, gathered, with_policy=not is_subset)
 

@@ -247,7 +247,13 @@ async def _check(request: Request, target: Target, spec: Kind, job_filter: JobFi
             else bounded(target, "counting these jobs", _IF_SLOW, max_ms=max_ms)
         ):
             return await preview(
-                target, spec.name, job_filter, spec.to_json(), plan_limits=limits, max_ms=max_ms
+                target,
+                spec.name,
+                job_filter,
+                spec.to_json(),
+                plan_limits=limits,
+                max_ms=max_ms,
+                with_rivals=True,
             )
 
     check = await pages.check(target, spec, count)

@@ -128,9 +128,8 @@ async def _continuation_page(
         pace = {**kept_options, "trial": trial.get("jobs"), "min_success": trial.get("min_success")}
         texts = {name: str(value or "") for name, value in pace.items()}
         context |= {"reason": texts["reason"], "pace": texts}
-    return await _page(
-        request, operation_id, "continue", preview_continuation, context, form=form, **posted
-    )
+    preview = partial(preview_continuation, with_rivals=True)
+    return await _page(request, operation_id, "continue", preview, context, form=form, **posted)
 
 
 async def _submit(

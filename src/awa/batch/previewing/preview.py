@@ -10,7 +10,7 @@ Each database returns a `Part`: `counting` counts its jobs, and then `advice` wa
 
 from collections.abc import Mapping
 from functools import partial
-from typing import Any, TypedDict, Unpack
+from typing import Any, TypedDict, Unpack, cast
 
 from awa.batch.advice import already_cancelled, general, list_words, whole
 from awa.batch.advice.advise import advise_on_search
@@ -51,6 +51,7 @@ async def preview(
     spec: Any,
     *,
     max_jobs: int | None = None,
+    with_rivals: bool = False,
     **options: Unpack[PreviewOptions],
 ) -> Preview:
     """Count and sample the jobs that the operation would change now.
@@ -59,9 +60,19 @@ async def preview(
     changed. `uncounted_states` has the states that weren't counted, and it is then None instead
     of empty. `plan_token` is None for a database role that may not submit. Raises `ValidationError`
     as `submit` does, and `TooSlow`.
+
+    `with_rivals` adds the key `rivals` for `submitting/turns.py`. It isn't public, so only the
+    terminal and the console ask for it.
     """
     preview_filter = partial(
-        preview_jobs, target, op_kind, spec=spec, max_jobs=max_jobs, with_policy=True, **options
+        preview_jobs,
+        target,
+        op_kind,
+        spec=spec,
+        max_jobs=max_jobs,
+        with_policy=True,
+        with_rivals=with_rivals,
+        **options,
     )
     return await lists.preview_and_check_list(target, filter, preview_filter)
 
@@ -74,6 +85,7 @@ async def preview_jobs(
     *,
     is_subset: bool = False,
     max_jobs: int | None = None,
+    with_rivals: bool = False,
     with_policy: bool = False,
     masked_filter: Mapping[str, Any] | None = None,
     rule: Kind | None = None,
@@ -97,7 +109,12 @@ async def preview_jobs(
             warnings += coded(Code.SEARCH, await missing_step.check(databases, operation))
         search = operation.filter if masked_filter is None else None
         summary = await whole_preview(
-            databases, parts, search, is_subset=is_subset, max_jobs=max_jobs
+            databases,
+            parts,
+            search,
+            is_subset=is_subset,
+            max_jobs=max_jobs,
+            with_rivals=with_rivals,
         )
     shown_filter = masked_filter or summary["filter"]
     is_rule = rule is not None
@@ -117,6 +134,7 @@ async def whole_preview(
     *,
     is_subset: bool = False,
     max_jobs: int | None = None,
+    with_rivals: bool = False,
 ) -> Preview:
     """Add up the parts of an operation, an undo or a continuation, with the warnings that all get.
 
@@ -138,6 +156,9 @@ async def whole_preview(
     if is_fleet(databases) and not is_subset:
         unlisted = await general.about_unlisted_databases(databases, summary)
         summary["warnings"] = unlisted + summary["warnings"]
+    if with_rivals:
+        rivals = [rival for part in parts.values() for rival in part.advice.rivals]
+        return cast("Preview", {**summary, "rivals": rivals})
     return summary
 
 

@@ -4,16 +4,16 @@
 the same two requests. So the terminal and the console ask, and programs keep their order.
 """
 
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, Self
+from typing import Any, Self, cast
 from uuid import UUID
 
+from awa.batch.advice.overlap_words import Rival
 from awa.batch.rows import Preview
 from awa.batch.submitting.submission import Options
 from awa.core.checks import PRIORITY_FIRST
-from awa.core.warning_codes import Code, Coded, Mention, having, mentions_of, without
-
-_ASKED_ABOUT: Final = (Code.TURN_TO_CHOOSE, Code.HOLD_DECIDES_TURN)
+from awa.core.warning_codes import Code, Coded, Mention, without
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,13 +27,13 @@ class Rivals:
 
     @classmethod
     def of(cls, preview: Preview) -> Self | None:
-        """Return the operations that a preview warns about, if there are any."""
-        if not (mentions := _mentions(preview)):
+        """Return the operations that a preview `with_rivals` has found, if there are any."""
+        if not (rivals := _found(preview)):
             return None
         return cls(
-            tuple(mention.id for mention in mentions),
-            max(mention.priority for mention in mentions),
-            bool(having(preview["warnings"], Code.HOLD_DECIDES_TURN)),
+            tuple(dict.fromkeys(rival.operation.id for rival in rivals)),
+            max(rival.priority for rival in rivals),
+            any(rival.yields_to_hold for rival in rivals),
         )
 
     @property
@@ -65,15 +65,17 @@ class Rivals:
 
 def beside_question(preview: Preview) -> Preview:
     """Return a preview whose warnings name the operations, and leave the advice to the question."""
-    facts = [Coded(Code.JOBS_TAKEN, _fact(mention), (mention,)) for mention in _mentions(preview)]
-    return preview | {"warnings": [*facts, *without(preview["warnings"], *_ASKED_ABOUT)]}
+    rivals = _found(preview)
+    named = {rival.operation.id: rival.operation for rival in rivals}
+    others = without(preview["warnings"], *(rival.code for rival in rivals))
+    return preview | {"warnings": [*map(_fact, named.values()), *others]}
 
 
-def _fact(mention: Mention) -> str:
-    return f"Some of these jobs are being taken out of the search by {mention.name}."
+def _fact(operation: Mention) -> str:
+    text = f"Some of these jobs are being taken out of the search by {operation.name}."
+    return Coded(Code.JOBS_TAKEN, text, (operation,))
 
 
-def _mentions(preview: Preview) -> list[Mention]:
-    """Return each operation once, although each database of a fleet names it."""
-    warnings = having(preview["warnings"], *_ASKED_ABOUT)
-    return list({named.id: named for text in warnings for named in mentions_of(text)}.values())
+def _found(preview: Mapping[str, Any]) -> Sequence[Rival]:
+    """Return the rivals that `with_rivals` adds. Each database of a fleet lists its own."""
+    return cast("Sequence[Rival]", preview.get("rivals", ()))
