@@ -9,6 +9,7 @@ import pytest
 import awa
 from awa.batch import service
 from awa.batch.previewing.outline import outline
+from awa.batch.submitting.turns import Rivals
 from awa.batch.watching import webhook
 from awa.core.query.redaction.masking import Mask, masking
 from tests.apps.fleet.conftest import Line, fill
@@ -69,6 +70,16 @@ async def test_refusal_of_one_database_submits_nothing(fleet: awa.Fleet) -> None
     with pytest.raises(awa.Conflict, match="one database"):
         await fleet.move_queue("slow", filter=MAIL, idempotency_key="k")
     assert await fleet["eu"].list_batch_operations() == []
+
+
+async def test_missing_part_of_a_cancellation_has_rivals(fleet: awa.Fleet, line: Line) -> None:
+    await fill(fleet, eu=2, us=3)
+    move = await fleet.move_queue("slow", filter=MAIL)
+    line.cut()
+    cancel = await fleet.submit_batch_operation("cancel", {}, MAIL)
+    line.repair()
+    seen = await service.preview_missing(fleet._databases, cancel["id"], with_rivals=True)
+    assert Rivals.of(seen) == Rivals((move["id"],), move["priority"], yields_to_hold=False)
 
 
 async def test_missing_parts_of_an_operation_and_its_undo_are_submitted_later(
