@@ -21,6 +21,13 @@ CREATE TYPE awa.change_result AS (
 	slot smallint,
 	attempt smallint
 );
+CREATE TYPE awa.claim_part AS (
+	lane_id integer,
+	priority smallint,
+	claim_no bigint,
+	seqs int8multirange,
+	slot smallint
+);
 CREATE TYPE awa.claimed_job AS (
 	job_id bigint,
 	lane_id integer,
@@ -40,6 +47,50 @@ CREATE TYPE awa.claimed_job AS (
 	ready_at timestamp with time zone,
 	claimed_at timestamp with time zone,
 	deadline_at timestamp with time zone
+);
+CREATE TABLE awa.lanes (
+    lane_id integer NOT NULL,
+    queue text NOT NULL,
+    priority smallint NOT NULL,
+    enqueue_shard smallint DEFAULT 0 NOT NULL,
+    copy smallint DEFAULT 0 NOT NULL,
+    effective_priority smallint NOT NULL,
+    is_closed boolean DEFAULT false NOT NULL,
+    CONSTRAINT lanes_effective_priority_check CHECK (((effective_priority >= 1) AND (effective_priority <= 4))),
+    CONSTRAINT lanes_priority_check CHECK (((priority >= 1) AND (priority <= 4))),
+    CONSTRAINT lanes_queue_check CHECK (((length(queue) >= 1) AND (length(queue) <= 200)))
+);
+CREATE TYPE awa.claim_plan AS (
+	queue text,
+	runtime uuid,
+	max_jobs integer,
+	claimed_at timestamp with time zone,
+	deadline interval,
+	kinds text[],
+	read_to jsonb,
+	has_rate boolean,
+	may_bypass boolean,
+	lanes awa.lanes[],
+	aged_lanes integer,
+	aged_share integer,
+	note awa.claimed_job
+);
+CREATE TYPE awa.claim_progress AS (
+	parts awa.claim_part[],
+	jobs integer,
+	sweeps_left integer,
+	has_more boolean,
+	has_expired boolean,
+	is_busy boolean,
+	is_reading boolean,
+	again_s double precision
+);
+CREATE TYPE awa.claimable AS (
+	among int8multirange,
+	passes text,
+	next_seq bigint,
+	again_s double precision,
+	is_unfinished boolean
 );
 CREATE TYPE awa.ended_attempt AS (
 	slot smallint,
@@ -336,18 +387,6 @@ CREATE TABLE awa.callbacks (
     CONSTRAINT callbacks_timeout_s_check CHECK ((timeout_s > (0)::double precision))
 )
 WITH (fillfactor='70');
-CREATE TABLE awa.lanes (
-    lane_id integer NOT NULL,
-    queue text NOT NULL,
-    priority smallint NOT NULL,
-    enqueue_shard smallint DEFAULT 0 NOT NULL,
-    copy smallint DEFAULT 0 NOT NULL,
-    effective_priority smallint NOT NULL,
-    is_closed boolean DEFAULT false NOT NULL,
-    CONSTRAINT lanes_effective_priority_check CHECK (((effective_priority >= 1) AND (effective_priority <= 4))),
-    CONSTRAINT lanes_priority_check CHECK (((priority >= 1) AND (priority <= 4))),
-    CONSTRAINT lanes_queue_check CHECK (((length(queue) >= 1) AND (length(queue) <= 200)))
-);
 CREATE TABLE awa.ready_entries (
     lane_seq bigint NOT NULL,
     job_id bigint NOT NULL,
@@ -931,6 +970,22 @@ CREATE TABLE awa.workflow_signals (
     payload json NOT NULL,
     classes text
 );
+CREATE VIEW awa.lane_rows AS
+ SELECT lane_id,
+    lane_seq,
+    slot,
+    txid,
+    job_id,
+    kind,
+    attempt,
+    created_at,
+    run_at,
+    args,
+    tags,
+    errors,
+    (claim_id IS NULL) AS unclaimed,
+    metadata
+   FROM awa.ready_entries r;
 CREATE TABLE awa.past_places (
     job_id bigint NOT NULL,
     lane_seq bigint NOT NULL,
@@ -1858,22 +1913,6 @@ CREATE VIEW awa.lane_passed AS
     enqueue_shard,
     '9223372036854775807'::bigint AS passed_below
    FROM awa.lanes j;
-CREATE VIEW awa.lane_rows AS
- SELECT lane_id,
-    lane_seq,
-    slot,
-    txid,
-    job_id,
-    kind,
-    attempt,
-    created_at,
-    run_at,
-    args,
-    tags,
-    errors,
-    (claim_id IS NULL) AS unclaimed,
-    metadata
-   FROM awa.ready_entries r;
 CREATE VIEW awa.lane_waiting_by_id AS
  SELECT id,
     kind,
