@@ -3156,7 +3156,11 @@ CREATE INDEX events_by_action ON awa.events USING btree (action, at) WHERE (NOT 
 CREATE INDEX events_of_values ON awa.events USING btree (subject, id) WHERE (details ? 'value'::text);
 CREATE INDEX events_without_jobs ON awa.events USING btree (at, id) WHERE (NOT starts_with(action, 'job.'::text));
 CREATE INDEX finished_jobs_by_queue ON awa.finished_jobs USING btree (queue, job_id) WHERE (queue IS NOT NULL);
-CREATE INDEX finished_jobs_cancelled_keys ON awa.finished_jobs USING btree (substr(unique_key, 3, 32)) WHERE ((state = 'cancelled'::text) AND (unique_key IS NOT NULL));
+CREATE INDEX finished_jobs_cancelled_keys ON awa.finished_jobs USING btree (substr(unique_key, 3, 32), (
+CASE (get_byte(unique_key, 1) & 1)
+    WHEN 1 THEN queue
+    ELSE ''::text
+END), finalized_at) WHERE ((state = 'cancelled'::text) AND (unique_key IS NOT NULL));
 CREATE INDEX finished_jobs_completed ON awa.finished_jobs USING btree (kept_until, finalized_at) WHERE (state = 'completed'::text);
 CREATE INDEX finished_jobs_expiring ON awa.finished_jobs USING btree (finalized_at) WHERE ((state <> 'completed'::text) AND (kept_as_letter IS NULL));
 CREATE INDEX finished_jobs_failed_at ON awa.finished_jobs USING btree (finalized_at) WHERE (state = 'failed'::text);

@@ -10,6 +10,7 @@ import awa
 from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
 from awa.core.warning_codes import Code, having
+from awa.jobs.change import retry_job
 from tests.batch.kit import WORK, jobs_by, operate, rows, run_to_end, undone
 from tests.batch.undoing import undo
 from tests.fixtures.pages import ORIGIN
@@ -196,6 +197,29 @@ async def test_repeated_calls_add_one_entry_to_the_history(client, conn, shop):
     assert [len(await entries(conn, job_id)) for job_id in (shop.paid, own.id)] == [1, 1]
     actions = await rows(conn, "SELECT action FROM awa.events WHERE subject = %s", str(shop.paid))
     assert actions == [{"action": "job.cancelled_again"}]
+
+
+async def test_jobs_that_the_program_has_cancelled_itself_are_not_locked(client, conn):
+    await conn.execute("SET lock_timeout = '1ms'")  # any wait is an error
+    job = await client.insert({}, kind="work", unique_opts={"key": "order"})
+    await client.cancel(job)
+    async with client.transaction() as tx:
+        with pytest.raises(awa.NotFound):
+            await client.cancel_by_unique_key(key="order", connection=tx)
+        with pytest.raises(awa.Conflict):
+            await client.cancel(job, connection=tx)
+        assert (await retry_job(conn, job.id)).state == "available"
+
+
+async def test_key_finds_its_job_among_those_of_many_queues(client, conn, runner):
+    options = {"kind": "work", "unique_opts": {"by_queue": True}}
+    for number in range(30):
+        await client.insert({}, queue=f"tenant-{number}", **options)
+    operation = await operate(conn, runner, "cancel", {}, WORK)
+    for number in range(30):
+        with pytest.raises(awa.NotFound):
+            await client.cancel_by_unique_key({}, queue=f"tenant-{number}", **options)
+    await undo(conn, runner, operation, cancelled_again=30)
 
 
 async def test_celery_revocation_counts(conn, runner, shop):

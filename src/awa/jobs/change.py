@@ -292,7 +292,7 @@ async def _change(
                     await record()
                     break
         if obstacle == "cancelled" and change == _CANCELLED:
-            if await engine.cancel_again(conn, [job_id], actor):
+            if not await engine.cancel_again(conn, [job_id], actor):
                 raise _already_cancelled(job_id)
         elif obstacle not in ("locked", "claimed") or (obstacle == "claimed" and claimed is None):
             raise _conflict(await read_job(conn, job_id), change.encode())
@@ -466,8 +466,8 @@ async def cancel_by_unique_key(
     while True:
         async with naming_missing_role(conn, "cancel jobs"):
             job_id, cancelled = await unique.holder_and_cancelled(conn, key)
-            if cancelled and not await engine.cancel_again(conn, cancelled):
-                await wait_for_lock(conn, max(cancelled), began_s)
+            if cancelled and (changing := await engine.cancel_again(conn, cancelled)):
+                await wait_for_lock(conn, changing[0], began_s)
                 continue
         if job_id is None:
             hint = "pass the same arguments, queue and unique options as in the insert"

@@ -120,10 +120,10 @@ async def cancel_running(
     return [row[0] for row in await run.tuples(conn, "awa.cancel_running", params)]
 
 
-async def cancel_again(conn: Connection, ids: Sequence[int], actor: str | None = None) -> bool:
-    """Record that cancelled jobs were cancelled again. Returns False if one is being changed."""
+async def cancel_again(conn: Connection, ids: Sequence[int], actor: str | None = None) -> list[int]:
+    """Record that cancelled jobs were cancelled again. Returns those that are being changed."""
     async with conn.transaction():
-        return not await run.value(conn, "awa.cancel_again", {"ids": list(ids), "actor": actor})
+        return list(await run.value(conn, "awa.cancel_again", {"ids": list(ids), "actor": actor}))
 
 
 async def retry_jobs(conn: Connection, ids: Sequence[int]) -> list[Retried]:

@@ -125,6 +125,7 @@ BEGIN
             -- A rule has removed jobs from this claim. Pass or sweep the next ones.
             progress.again_s := least(progress.again_s, 0);
             must_sweep := true;
+            -- If the try got fewer jobs than are still wanted, a flood may follow.
             seeks_flood := taken.o_jobs < p_wanted;
         ELSE
             -- Read on if other sessions have locked some of the jobs that were found.

@@ -20,38 +20,42 @@ END;
 CREATE OR REPLACE FUNCTION awa.cancel_again(p_ids bigint[], p_actor text) RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
-    locked bigint[];
     last_retry_at timestamptz;
+    undecided bigint[];
+    locked bigint[];
 BEGIN
     PERFORM awa.require_read_committed();
-    locked := ARRAY(SELECT job.job_id FROM awa.finished_jobs job
-                     WHERE job.job_id = ANY (p_ids) AND nullif(job.state, 'cancelled') IS NULL
-                     ORDER BY job.job_id FOR KEY SHARE SKIP LOCKED);
     SELECT max(operation.submitted_at) INTO last_retry_at
       FROM awa.batch_operations operation
      WHERE operation.state IN ('pending', 'scanning', 'running', 'paused', 'cancelling')
        AND awa.kind_is(operation.op_kind, 'revives');
-    -- Programs repeat their calls. An entry is only needed if an operation could start the job.
-    PERFORM awa.add_job_change(job.job_id, 'confirmed as cancelled', p_actor, '{}')
-       FROM awa.finished_jobs job
-      WHERE job.job_id = ANY (locked)
-        AND NOT EXISTS (SELECT FROM awa.job_changes entry
-                         WHERE entry.job_id = job.job_id
-                           AND entry.at > greatest(job.finalized_at, last_retry_at)
-                           AND split_part(entry.change, ' ', 1) IN ('cancelled', 'confirmed'));
-    RETURN ARRAY(SELECT unnest(p_ids) EXCEPT SELECT unnest(locked));
+    -- Programs repeat their calls. If an earlier call has decided already, nothing is locked.
+    undecided := ARRAY(
+        SELECT given.id FROM unnest(p_ids) given(id)
+         WHERE NOT EXISTS (
+               SELECT FROM awa.finished_jobs job JOIN awa.job_changes entry USING (job_id)
+                WHERE job.job_id = given.id AND nullif(job.state, 'cancelled') IS NULL
+                  AND entry.at > greatest(job.finalized_at, last_retry_at)
+                  AND split_part(entry.change, ' ', 1) IN ('cancelled', 'confirmed') OFFSET 0));
+    locked := ARRAY(SELECT job.job_id FROM awa.finished_jobs job
+                     WHERE job.job_id = ANY (undecided) AND nullif(job.state, 'cancelled') IS NULL
+                     ORDER BY job.job_id FOR KEY SHARE SKIP LOCKED);
+    PERFORM awa.add_job_change(id, 'confirmed as cancelled', p_actor, '{}') FROM unnest(locked) id;
+    RETURN ARRAY(SELECT unnest(undecided) EXCEPT SELECT unnest(locked));
 END $$;
 
 -- Returns the job that holds a unique key, and the cancelled jobs that would take it if they were
 -- restored. One snapshot shows both, so a job that an operation cancels or restores is in either.
 -- index: unique_keys primary key, finished_jobs_cancelled_keys
--- bound: the cancelled jobs with this key
+-- bound: newest_max jobs for each recipe
 -- params: as awa.unique_holder
+-- A key has one job at a time, so an operation's job is among the newest when the next call comes.
 CREATE OR REPLACE FUNCTION awa.jobs_with_key(
     p_kind text, p_args json, p_queue text, p_unique_opts jsonb, p_run_at timestamptz)
 RETURNS TABLE (holder bigint, cancelled bigint[])
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
+    newest_max constant int := 20;
     recipes bytea[];
 BEGIN
     PERFORM awa.check_unique_opts(p_unique_opts);
@@ -65,10 +69,11 @@ BEGIN
            ARRAY(SELECT job.job_id
                    FROM unnest(recipes) given(recipe)
                   CROSS JOIN LATERAL (
-                        SELECT * FROM awa.finished_jobs ended
+                        SELECT ended.job_id FROM awa.finished_jobs ended
                          WHERE ended.state = 'cancelled' AND ended.unique_key IS NOT NULL
                            AND substr(ended.unique_key, 3, 32) = substr(given.recipe, 3, 32)
-                        OFFSET 0) job
-                  WHERE awa.held_key(job.unique_key, job.queue)
-                        = awa.held_key(given.recipe, p_queue));
+                           AND CASE get_byte(ended.unique_key, 1) & 1 WHEN 1 THEN ended.queue
+                                    ELSE '' END
+                               = CASE get_byte(given.recipe, 1) & 1 WHEN 1 THEN p_queue ELSE '' END
+                         ORDER BY ended.finalized_at DESC LIMIT newest_max) job);
 END $$;
