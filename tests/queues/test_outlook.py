@@ -415,6 +415,7 @@ async def test_worker_publishes_the_slots_that_its_queues_share(
     assert (queue["obstacle"], queue["shared_with"]) == ("shared_slots", {"sms": 1})
 
 
+@pytest.mark.lanes
 async def test_turns_of_a_flood_are_no_arrivals(stage: Stage) -> None:
     world = stage.world
     await world.enqueue(5, "mail", kind="bulk", tags=["tenant:acme"])
