@@ -125,7 +125,7 @@ async def workflow(client: awa.AsyncClient) -> str:
 # window of this width, down to this height at most.
 PICTURES: dict[Prepare, tuple[str, int, int]] = {
     workflow: ("body", 1100, 430),
-    preview: ("#check", 800, 586),
+    preview: ("#check", 1100, HEIGHT_PX),
     rule: ("body", 1100, 520),
     history: ("#history", 1100, HEIGHT_PX),
     console: ("body", 1100, 1047),
