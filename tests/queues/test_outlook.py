@@ -81,7 +81,7 @@ Step = Callable[[Stage], Awaitable[Any]]
 
 @dataclass(frozen=True)
 class Situation:
-    """How to bring a situation about, and what is true in it."""
+    """The steps that set up a situation, and its expected outlook."""
 
     begin: Step | None = None
     passed: str | None = None  # why other jobs pass the bulk jobs

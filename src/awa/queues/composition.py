@@ -1,4 +1,4 @@
-"""What makes up the backlog and the arrivals of a queue, and which tenant floods it."""
+"""The kinds and tags of a queue's backlog and arrivals, and the tenant that floods it."""
 
 import re
 from functools import partial

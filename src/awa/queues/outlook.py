@@ -34,7 +34,7 @@ Reason: TypeAlias = Literal["held", "unknown_kind", "blocked", "leaving", "fair"
 Obstacle: TypeAlias = Literal[
     "paused", "no_worker", "paused_release", "max_running", "rate", "shared_slots", "busy"
 ]
-"""What keeps all jobs of a queue waiting. `busy`: no job in its slots has ended lately."""
+"""The cause that stops all jobs of a queue. `busy`: no job in its slots has ended lately."""
 
 STOPPING: Final = frozenset({"paused", "no_worker", "paused_release"})
 """The obstacles that last until somebody acts."""

@@ -1,4 +1,4 @@
-"""What a preview has counted in one database."""
+"""A preview's counts in one database."""
 
 from dataclasses import dataclass, replace
 from typing import Any, Final, Self, cast

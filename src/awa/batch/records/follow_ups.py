@@ -12,7 +12,7 @@ class FollowUp:
     """An operation that finishes the work of another one."""
 
     title: str
-    """What it does, such as "Cancel them too"."""
+    """Its label, such as "Cancel them too"."""
     op_kind: str
     filter: JobFilter
     spec: Mapping[str, Any] = field(default_factory=dict)

@@ -22,7 +22,7 @@ from awa.toolkit.fleet import Target, each
 
 
 def unretried_fate(operation: Operation) -> str:
-    """Return what people are told about its failed jobs whose last error is older than it."""
+    """Return the label for its failed jobs whose last error is older than the operation."""
     return "not retried yet" if is_repair(operation) else "failed"
 
 

@@ -191,7 +191,7 @@ async def _count(
     found = []
     for taker in takers:
         row = by_taker.get(taker.id)
-        # Whoever stops the jobs of a search also means those that had just left it.
+        # An operation that stops jobs is also meant for those that had just left its search.
         if row is None or not (row["previewed"] or Effect.STOPS in parsed.spec.effect):
             continue
         search = _search(first, parsed, taker, takers)

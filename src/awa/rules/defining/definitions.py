@@ -50,7 +50,7 @@ class Admitting(Holding):
     """An action that lets some jobs start and holds the others. Its numbers can be changed."""
 
     without_value: ClassVar[str]
-    """What the rule does with the jobs that have no value for `per`."""
+    """The rule's effect on the jobs that have no value for `per`."""
 
     per: Per | None = None
     observe: bool | None = None
