@@ -159,9 +159,7 @@ async def test_undo_of_an_edit_is_not_overruled(client, conn, runner, shop):
 
 
 @pytest.mark.parametrize("again_at", [["before"], ["after"], ["before", "after"]])
-async def test_bulk_retry_skips_the_job_only_if_it_was_requested_first(
-    client, conn, runner, shop, again_at
-):
+async def test_bulk_retry_starts_the_job(client, conn, runner, shop, again_at):
     for moment in ("before", "after"):
         if moment == "after":
             await submit(conn, "retry", WORK | {"states": ["cancelled"]}, {})
@@ -169,7 +167,7 @@ async def test_bulk_retry_skips_the_job_only_if_it_was_requested_first(
             with suppress(awa.Conflict):
                 await client.cancel(shop.paid)
     await run_to_end(runner)
-    assert await states(conn) == ["cancelled" if "after" in again_at else "available", "available"]
+    assert await states(conn) == ["available", "available"]
 
 
 async def test_second_bulk_cancellation_decides_nothing(conn, runner, shop):

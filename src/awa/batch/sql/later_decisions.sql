@@ -109,11 +109,7 @@ BEGIN
     SELECT latest.job_id
       FROM (SELECT DISTINCT ON (job_id) * FROM endings
              ORDER BY job_id, ended_at DESC, is_item DESC) latest
-     WHERE least(latest.ended_at, latest.decided_at) > p_since
-     UNION
-    SELECT again.job_id FROM awa.repeated_cancellations() again
-     WHERE again.job_id = ANY (p_ids) AND again.at > p_since
-       AND (SELECT state FROM awa.finished_jobs WHERE job_id = again.job_id) = 'cancelled';
+     WHERE least(latest.ended_at, latest.decided_at) > p_since;
 END $$;
 
 -- Returns a row if the undo of an item would restart a job that was cancelled again since. An undo

@@ -1,6 +1,5 @@
--- Cancelling a cancelled job changes nothing about the job, but it is a decision: neither the undo
--- of the first cancellation nor a retry that was requested earlier may start the job. The job's
--- history records it.
+-- Cancelling a cancelled job changes nothing about the job, but it is a decision: the undo of the
+-- first cancellation must not start the job. The job's history records it.
 
 -- Returns when cancelled jobs were cancelled again. It is inlined.
 -- index: job_changes primary key
@@ -13,29 +12,24 @@ END;
 
 -- Records that cancelled jobs were cancelled again. Returns those of the jobs that aren't cancelled
 -- any more, or that another transaction is about to change.
--- index: finished_jobs and job_changes primary keys, the partial index of active operations
+-- index: finished_jobs and job_changes primary keys
 -- bound: the given jobs, and their history
 -- params: the jobs, and the actor (null: awa.actor)
 -- Until the caller commits, the lock keeps operations from the jobs, but not other callers.
 CREATE OR REPLACE FUNCTION awa.cancel_again(p_ids bigint[], p_actor text) RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
-    last_retry_at timestamptz;
     undecided bigint[];
     locked bigint[];
 BEGIN
     PERFORM awa.require_read_committed();
-    SELECT max(operation.submitted_at) INTO last_retry_at
-      FROM awa.batch_operations operation
-     WHERE operation.state IN ('pending', 'scanning', 'running', 'paused', 'cancelling')
-       AND awa.kind_is(operation.op_kind, 'revives');
     -- Programs repeat their calls. If an earlier call has decided already, nothing is locked.
     undecided := ARRAY(
         SELECT given.id FROM unnest(p_ids) given(id)
          WHERE NOT EXISTS (
                SELECT FROM awa.finished_jobs job JOIN awa.job_changes entry USING (job_id)
                 WHERE job.job_id = given.id AND nullif(job.state, 'cancelled') IS NULL
-                  AND entry.at > greatest(job.finalized_at, last_retry_at)
+                  AND entry.at > job.finalized_at
                   AND split_part(entry.change, ' ', 1) IN ('cancelled', 'confirmed') OFFSET 0));
     locked := ARRAY(SELECT job.job_id FROM awa.finished_jobs job
                      WHERE job.job_id = ANY (undecided) AND nullif(job.state, 'cancelled') IS NULL
