@@ -83,6 +83,24 @@ async def test_pool_of_the_application_keeps_its_setting(database_url: str, auto
         assert await own_setting(conn) == "on"
 
 
+async def test_statement_runs_again_after_its_preparation_has_failed(database_url, conn) -> None:
+    await conn.execute("CREATE TABLE orders ()")
+    statement = sql.SQL("SELECT count(*) FROM orders")
+    options = {"autocommit": True, "options": "-c lock_timeout=10", "prepare_threshold": 1}
+    async with (
+        AsyncConnectionPool(database_url, min_size=1, kwargs=options, open=False) as pool,
+        awa.AsyncClient(pool) as client,
+        client.connection() as own,
+    ):
+        await run.rows_of(own, statement)
+        async with conn.transaction():
+            await conn.execute("LOCK orders")
+            with pytest.raises(awa.AwaError):
+                await run.rows_of(own, statement)
+        for _ in range(3):
+            assert await run.rows_of(own, statement) == [{"count": 0}]
+
+
 async def test_statement_holds_no_lock_while_the_event_loop_is_blocked(url, database_url) -> None:
     """In a pipeline of psycopg, the statement's transaction would wait for the next turn."""
     async with awa.AsyncClient(url) as client, client.connection() as conn:

@@ -96,6 +96,9 @@ class _WithoutJit:
                 pipeline._process_results(queued, [result])
         for result in results:
             if result.status == ExecStatus.FATAL_ERROR:
+                # Up to 3.3.10, psycopg counts a statement as prepared even if preparing has failed.
+                if len(pipeline.command_queue) > 1:
+                    conn._prepared.clear()
                 raise error_from_result(result, encoding=conn.info.encoding)
 
 
