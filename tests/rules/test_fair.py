@@ -207,6 +207,17 @@ async def test_tenants_behind_a_flood_take_turns_but_are_no_floods(world, observ
     assert await floods(world) == [("rule.flood_began", "a"), ("rule.flood_ended", "a")]
 
 
+async def test_doctor_reports_a_held_tenant_once_the_larger_flood_is_gone(world):
+    flood = await world.enqueue(1_500, **tenant("a"))
+    await world.enqueue(200, **tenant("b"))
+    await fair(world)
+    await world.cancel(flood)
+    await later(world, 11)
+    (finding,) = about_values(await states_of(world))
+    assert (finding.code, finding.title[-8:]) == ("flood", "tenant=b")
+    assert ("rule.flood_began", "b") not in await floods(world)
+
+
 async def test_tenant_that_takes_turns_becomes_a_flood_when_its_backlog_grows(world):
     await world.enqueue(1_500, **tenant("a"))
     await world.enqueue(200, **tenant("b"))

@@ -33,9 +33,14 @@ _STATES: Final = {
 
 
 def about_values(states: list[Row]) -> Iterator[Finding]:
-    """Report each value that a breaker or a fair rule is in force for, oldest first."""
+    """Report each value that a breaker or a fair rule is in force for, oldest first.
+
+    The values that take turns beside a flood are left out for as long as that flood is reported.
+    """
+    flooded = {row["rule_id"] for row in states if not row["is_beside_flood"]}
+    reported = [row for row in states if not (row["is_beside_flood"] and row["rule_id"] in flooded)]
     for code, (severity, title, next_step) in _STATES.items():
-        for row in (state for state in states if code in _codes(state)):
+        for row in (state for state in reported if code in _codes(state)):
             yield Finding(
                 code,
                 severity,
@@ -53,8 +58,6 @@ def about_values(states: list[Row]) -> Iterator[Finding]:
 
 def _codes(state: Row) -> tuple[str, ...]:
     """Return a state's finding codes. An overdue breaker is still open, so it has both codes."""
-    if state["is_beside_flood"]:
-        return ()
     if state["observe"]:
         return ("rule_observes",)
     if state["action"] == "fair":
