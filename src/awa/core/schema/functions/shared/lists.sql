@@ -238,11 +238,13 @@ LANGUAGE plpgsql STABLE AS $$
 DECLARE
     wanted text;
 BEGIN
-    IF p_filter ? 'ids_in' AND NOT EXISTS (
-           SELECT FROM awa.list_values v
-            WHERE v.list = p_filter ->> 'ids_in' AND v.value = p_job_id::text) THEN
-        RETURN false;
-    ELSIF NOT p_filter ? 'args_in' THEN
+    -- A condition with a subquery would start the executor for every job.
+    IF p_filter ? 'ids_in' THEN
+        PERFORM FROM awa.list_values v
+          WHERE v.list = p_filter ->> 'ids_in' AND v.value = p_job_id::text;
+        IF NOT FOUND THEN RETURN false; END IF;
+    END IF;
+    IF NOT p_filter ? 'args_in' THEN
         RETURN true;
     ELSIF NOT (p_filter ? 'large_args' OR awa.args_are_small(p_args)) THEN
         RETURN NULL;
