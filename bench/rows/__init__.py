@@ -23,7 +23,7 @@ RELEASE_SECTIONS = {
     "Jobs with options": ("options",),
     "Backlogs": ("payloads", "drain"),
     "Bulk operations": ("cancel", "operations", "move", "export"),
-    "A flooded queue": ("flood",),
+    "A flooded queue": ("flood", "tenant-flood"),
     "Searches": ("searches",),
     "Behind PgBouncer": ("pooled-previews", "pooled-traffic"),
 }

@@ -111,18 +111,18 @@ class Flood:
 
 def measure(testbed: Testbed) -> dict[str, Figure]:
     """Apply each remedy in turns."""
-    on_awa = partial(_on_awa, testbed)
+    awa_with = partial(on_awa, testbed)
     steps = {
         "Oban": partial(_oban_cancel, testbed),
-        "cancel": partial(on_awa, partial(_cancel, hold_jobs=False)),
-        "held cancel": partial(on_awa, partial(_cancel, hold_jobs=True)),
-        "arrivals": partial(on_awa, _cancel_with_arrivals),
-        "move": partial(on_awa, partial(_move, hold_jobs=False)),
-        "held move": partial(on_awa, partial(_move, hold_jobs=True)),
-        "rule": partial(on_awa, _hold_by_rule),
-        "fair": partial(on_awa, _share_by_rule),
-        "few": partial(on_awa, lambda flood: _cancel_last(flood) | _raise_resets(flood)),
-        "tenant": partial(on_awa, _cancel_tenant, TENANT_FLOOD_JOBS),
+        "cancel": partial(awa_with, partial(_cancel, hold_jobs=False)),
+        "held cancel": partial(awa_with, partial(_cancel, hold_jobs=True)),
+        "arrivals": partial(awa_with, _cancel_with_arrivals),
+        "move": partial(awa_with, partial(_move, hold_jobs=False)),
+        "held move": partial(awa_with, partial(_move, hold_jobs=True)),
+        "rule": partial(awa_with, _hold_by_rule),
+        "fair": partial(awa_with, _share_by_rule),
+        "few": partial(awa_with, lambda flood: _cancel_last(flood) | _raise_resets(flood)),
+        "tenant": partial(awa_with, _cancel_tenant, TENANT_FLOOD_JOBS),
     }
     if os.environ.get(STAND_INS):
         steps["Oban"] = steps["cancel"]
@@ -192,7 +192,7 @@ def _confirm(flood: Flood, preview: awa.BulkPreview, *, hold_jobs: bool) -> Valu
     submitted = flood.client.bulk.submit(preview, hold_jobs=hold_jobs)
     _wait_for_completion(flood, submitted["id"])
     duration_s = time.monotonic() - confirmed_at
-    return _effect(flood.records, confirmed_at) | {
+    return effect(flood.records, confirmed_at) | {
         "duration_s": duration_s,
         "cpu_s": testbed.current_server_cpu_s() - cpu_s,
         "wal_mb": (testbed.value(flood.url, "wal_bytes") - wal_bytes) / 1e6,
@@ -225,16 +225,16 @@ def _cancel_with_arrivals(flood: Flood) -> Values:
 def _hold_by_rule(flood: Flood) -> Values:
     confirmed_at = time.monotonic()
     flood.client.create_rule("hold", {}, {"kind": NEWSLETTER})
-    return _effect(flood.records, confirmed_at)
+    return effect(flood.records, confirmed_at)
 
 
 def _share_by_rule(flood: Flood) -> Values:
     confirmed_at = time.monotonic()
     flood.client.create_rule("fair", {"per": "kind"}, {"queue": QUEUE})
-    return _effect(flood.records, confirmed_at)
+    return effect(flood.records, confirmed_at)
 
 
-def _effect(records: str, confirmed_at: float) -> Values:
+def effect(records: str, confirmed_at: float) -> Values:
     """Wait for the first reset, and count the newsletter's jobs that have started meanwhile."""
     relief_s = min(_wait_for("a reset", partial(starts_of, records, RESET))) - confirmed_at
     if relief_s < 0:
@@ -270,10 +270,29 @@ def _cancel_tenant(flood: Flood) -> Values:
     return {"submission_s": stored_at - confirmed_at, "first_change_s": changed_at - stored_at}
 
 
-def _on_awa(testbed: Testbed, remedy: Callable[[Flood], Values], jobs: int = FLOOD_JOBS) -> Values:
+def batches(jobs: int) -> list[tuple[str, int]]:
+    """Return the kind and the size of each batch: a newsletter of this size, and the resets."""
+    newsletter = [(NEWSLETTER, min(CHUNK_JOBS, jobs - n)) for n in range(0, jobs, CHUNK_JOBS)]
+    return [*newsletter, (RESET, RESETS)]
+
+
+def _fill_awa(testbed: Testbed, url: str, jobs: int) -> None:
+    with testbed.connect(url) as connection:
+        for kind, count in batches(jobs):
+            params = {"queue": QUEUE, "kind": kind, "jobs": count, "tenants": TENANTS}
+            connection.execute(statement("flood_awa").encode(), params)
+        connection.execute("checkpoint")
+
+
+def on_awa(
+    testbed: Testbed,
+    remedy: Callable[[Flood], Values],
+    jobs: int = FLOOD_JOBS,
+    fill: Callable[[Testbed, str, int], None] = _fill_awa,
+) -> Values:
     """Flood a new database, start its workers, and apply a remedy."""
     with testbed.fresh(AWA) as url, TemporaryDirectory() as records:
-        _fill_awa(testbed, url, testbed.scaled(jobs, QUICK_JOBS))
+        fill(testbed, url, testbed.scaled(jobs, QUICK_JOBS))
         testbed.settle()
         with _awa_workers(url, records), awa.Client(url) as client:
             _let_run(records, 1)
@@ -283,15 +302,6 @@ def _on_awa(testbed: Testbed, remedy: Callable[[Flood], Values], jobs: int = FLO
             client.list_jobs(limit=1)  # opens the operator's connection
             _let_run(records, testbed.scaled(WARM_UP_JOBS, 1))
             return remedy(Flood(testbed, url, client, records))
-
-
-def _fill_awa(testbed: Testbed, url: str, jobs: int) -> None:
-    batches = [(NEWSLETTER, min(CHUNK_JOBS, jobs - first)) for first in range(0, jobs, CHUNK_JOBS)]
-    with testbed.connect(url) as connection:
-        for kind, count in [*batches, (RESET, RESETS)]:
-            params = {"queue": QUEUE, "kind": kind, "jobs": count, "tenants": TENANTS}
-            connection.execute(statement("flood_awa").encode(), params)
-        connection.execute("checkpoint")
 
 
 @contextmanager
@@ -322,7 +332,7 @@ def _oban_cancel(testbed: Testbed) -> Values:
             worker = stack.enter_context(running(OBAN_FLOOD, "run_worker", url, records=records))
             worker.event("ready")
         _let_run(records, testbed.scaled(WARM_UP_JOBS, 1))
-        return _effect(records, run(OBAN_FLOOD, "cancel", url)["confirmed_at"])
+        return effect(records, run(OBAN_FLOOD, "cancel", url)["confirmed_at"])
 
 
 def _fill_oban(testbed: Testbed, url: str) -> None:
