@@ -2,10 +2,11 @@
 
 from functools import partial
 
-from psycopg.errors import InvalidRowCountInLimitClause, LockNotAvailable
+from psycopg.errors import InvalidRowCountInLimitClause, LockNotAvailable, UntranslatableCharacter
 
 from tests.concurrency import test_claim_tombstones as tombstones
 from tests.concurrency import test_held_floods as floods
+from tests.concurrency import test_job_groups as groups
 from tests.concurrency.mutations.base import Mutation
 from tests.concurrency.stage import Rewrite
 
@@ -13,6 +14,7 @@ STEPS = "lanes/claim_steps"
 HOLDS = "rules/operation_holds"
 RANGES = "rules/held_ranges"
 PAGES = "rules/held_pages"
+GROUPS = "rules/job_groups"
 CLAIM = "rules/claim_under_rules"
 FULL_SPEED = {
     "paused": "AND operation.state IN ('scanning', 'running')",
@@ -182,11 +184,37 @@ MUTATIONS = (
     ),
     Mutation(
         "jobs are grouped only if the filters can't tell them apart",
-        (Rewrite(PAGES, "OR bool_or(NOT awa.reads_only_labels(rule))", ""),),
+        (Rewrite(GROUPS, "bool_or(name IS NULL)", "false"),),
         partial(
             floods.test_jobs_that_differ_only_in_other_fields_keep_their_order,
             search={"args_contains": {"n": 1}},
         ),
+    ),
+    Mutation(
+        "jobs with other values form another group",
+        (Rewrite(PAGES, "tags, value_texts,", "tags,"),),
+        partial(groups.test_other_tenants_start_in_order_among_a_flood, field="args_in"),
+    ),
+    Mutation(
+        "an escape that PostgreSQL can't read doesn't stop a claim",
+        (Rewrite(GROUPS, "(awa.readable_args(p_args) #> p_path)", "(p_args #> p_path)"),),
+        partial(groups.test_jobs_with_equal_values_are_evaluated_once, name="argument"),
+        database_error=UntranslatableCharacter,
+    ),
+    Mutation(
+        "large arguments aren't grouped",
+        (Rewrite(GROUPS, "'at ' || p_seq::text", "(p_args #> p_path)::text"),),
+        groups.test_large_arguments_are_evaluated_for_each_job,
+    ),
+    Mutation(
+        "a compensation isn't grouped by its values",
+        (Rewrite(GROUPS, "p_metadata ? '_awa_compensates'", "false"),),
+        groups.test_compensation_is_not_grouped_with_jobs_that_are_cancelled,
+    ),
+    Mutation(
+        "a job that an operation has reached isn't grouped by its values",
+        (Rewrite(GROUPS, "p_holds IS NOT NULL", "false"),),
+        groups.test_job_that_an_operation_has_reached_leaves_its_group,
     ),
     Mutation(
         "jobs beyond an operation's hold form another group",

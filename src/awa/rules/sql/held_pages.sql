@@ -8,7 +8,8 @@
 --         awa.page_by_holder; whether a new flood may add holders
 -- returns: the ranges, which include the positions without a job between held jobs; the position of
 --          the first held job; the number of other jobs; where to continue, and whether there is
---          nothing more; the holders, and their digest if there are new ones
+--          nothing more; the holders, and their digest if there are new ones; how many jobs were
+--          evaluated
 -- A page has a flood if rules hold 250 of its jobs. Holders with a small share are left to the
 -- sweep: the sooner a holder is done with its jobs, the sooner it makes all ranges void.
 DROP FUNCTION IF EXISTS awa.read_held;
@@ -16,7 +17,8 @@ CREATE OR REPLACE FUNCTION awa.read_held(
     p_lane awa.lanes, p_held awa.held_ranges, p_to_read int8multirange, p_rows int,
     p_is_exact boolean, p_may_add boolean,
     OUT ranges int8multirange, OUT first_held bigint, OUT others bigint, OUT next_seq bigint,
-    OUT is_last boolean, OUT rules uuid[], OUT keys bigint[], OUT digest text)
+    OUT is_last boolean, OUT rules uuid[], OUT keys bigint[], OUT digest text,
+    OUT evaluated bigint)
 LANGUAGE plpgsql VOLATILE SET enable_hashjoin = on AS $$
 DECLARE
     flood_min_jobs constant int := 250;
@@ -53,11 +55,13 @@ BEGIN
     )
     SELECT (SELECT coalesce(max(page.walked), 0) FROM page), (SELECT max(page.next_seq) FROM page),
            (SELECT min(groups.seqs[1]) FROM groups WHERE groups.is_held),
+           (SELECT count(*) FROM groups),
            (SELECT array_agg(added.rule_id) FROM added),
            (SELECT array_agg(added.value_key) FROM added),
            count(*), coalesce(range_agg(int8range(seq, seq + 1)), '{}')
       INTO walked, next_seq,
            first_held,
+           evaluated,
            added_rules,
            added_keys,
            others, other_seqs
@@ -91,11 +95,11 @@ LANGUAGE sql STABLE
 -- Reads the next rows of some unclaimed positions, and returns the waiting jobs in groups: a row for
 -- each holder that surely matches a group, or one without a rule. Each row also has the number of
 -- rows that were read, and the position behind them.
--- index: ready_entries (lane_id, lane_seq), rule_jobs (job_id), the indexes of awa.holders_of
+-- index: ready_entries (lane_id, lane_seq), rule_jobs (job_id), the indexes of job_groups.sql and
+--        awa.holders_of
 -- bound: p_rows rows, times the enforced rules
--- Evaluating a rule costs ten times as much as reading a row. So unless p_is_exact, jobs that the
--- filters can't tell apart form a group, and its last job is evaluated as their `sample`. That
--- overlooks the few jobs that a rule spares for another reason, until awa.review_front finds them.
+-- If p_is_exact, each job is a group. The last job of a group is evaluated as its `sample`.
+-- Groups without values overlook awa.may_be_spared, until awa.review_front finds those few jobs.
 CREATE OR REPLACE FUNCTION awa.page_by_holder(p_lane awa.lanes, p_span int8multirange, p_rows int,
                                               p_is_exact boolean)
 RETURNS TABLE (walked bigint, next_seq bigint, sample bigint, seqs bigint[], rule_id uuid,
@@ -103,19 +107,36 @@ RETURNS TABLE (walked bigint, next_seq bigint, sample bigint, seqs bigint[], rul
 LANGUAGE plpgsql VOLATILE SET enable_hashjoin = on SET enable_sort = off AS $$
 #variable_conflict use_column
 DECLARE
-    tells_apart boolean;
-    hold_ends bigint[];  -- the first job id that each hold of an operation doesn't cover
+    tells_apart boolean := true;
+    holds uuid[];
+    hold_ends bigint[];
+    value_names text[];
+    value_kinds text[];
 BEGIN
-    SELECT p_is_exact OR bool_or(NOT awa.reads_only_labels(rule)),
-           coalesce(array_agg(rule.guards_up_to + 1 ORDER BY rule.guards_up_to)
-                        FILTER (WHERE rule.guards_up_to IS NOT NULL), '{}')
-      INTO tells_apart, hold_ends
-      FROM awa.rules rule
-     WHERE rule.id = ANY (ARRAY(SELECT enforced.id FROM awa.enforced_rules enforced))
-       AND (p_lane.queue = ANY (rule.queues)) IS NOT FALSE;
+    IF NOT p_is_exact THEN
+        SELECT * INTO tells_apart, holds, hold_ends, value_names, value_kinds
+          FROM awa.grouping_of(p_lane.queue);
+    END IF;
     RETURN QUERY
-    WITH entries AS MATERIALIZED (
-        SELECT * FROM awa.lane_page(p_lane.lane_id, p_span, p_rows)
+    WITH paths AS MATERIALIZED (
+        SELECT kind, awa.metadata_path(name) AS in_metadata,
+               string_to_array(substr(name, length('arg:') + 1), '.') AS in_args
+          FROM unnest(value_names, value_kinds) value(name, kind)
+    ), entries AS MATERIALIZED (
+        SELECT lane_seq, job_id, kind, tags,
+               -- A job with a position here is a group of its own.
+               CASE WHEN tells_apart OR value_names IS NOT NULL AND is_spared THEN lane_seq
+                    -- A job that has entered its lane again may have been let through.
+                    WHEN lane_seq <> job_id AND EXISTS (
+                         SELECT FROM awa.rule_jobs ruled WHERE ruled.job_id = entry.job_id
+                         OFFSET 0) THEN lane_seq END AS alone,
+               CASE WHEN NOT tells_apart AND value_names IS NOT NULL THEN ARRAY(
+                    SELECT CASE WHEN in_metadata IS NULL
+                                THEN awa.argument_text(args, in_args, lane_seq)
+                                ELSE awa.metadata_part(metadata, in_metadata)::text END
+                      FROM paths WHERE (paths.kind = entry.kind) IS NOT FALSE) END AS value_texts
+          FROM awa.lane_page(p_lane.lane_id, p_span, p_rows) entry,
+               awa.may_be_spared(job_id, metadata, holds) is_spared
     ), page AS MATERIALIZED (
         SELECT count(*) AS walked, max(lane_seq) + 1 AS next_seq,
                awa.dead_between(p_lane.lane_id, min(lane_seq), max(lane_seq)) AS dead
@@ -124,12 +145,7 @@ BEGIN
         SELECT max(lane_seq) AS sample, array_agg(lane_seq) AS seqs
           FROM entries
          WHERE (lane_seq <@ (SELECT dead FROM page)) IS NOT TRUE
-         GROUP BY kind, tags, width_bucket(job_id, hold_ends),
-                  -- A job that has entered its lane again may have been let through.
-                  CASE WHEN tells_apart THEN lane_seq
-                       WHEN lane_seq <> job_id AND EXISTS (
-                            SELECT FROM awa.rule_jobs ruled WHERE ruled.job_id = entries.job_id
-                            OFFSET 0) THEN lane_seq END
+         GROUP BY kind, tags, value_texts, width_bucket(job_id, hold_ends), alone
     )
     SELECT page.walked, page.next_seq, groups.sample, groups.seqs, holder.rule_id, holder.value_key
       FROM page
@@ -137,13 +153,6 @@ BEGIN
                      SELECT range_agg(int8range(sample, sample + 1)) FROM groups)) holder
                  ON holder.lane_seq = groups.sample) ON true;
 END $$;
-
--- Returns whether a rule treats all jobs of a lane alike that have the same kind and tags.
-CREATE OR REPLACE FUNCTION awa.reads_only_labels(p_rule awa.rules) RETURNS boolean
-LANGUAGE sql STABLE
-    RETURN p_rule.filter - awa.filter_fields('labels') = '{}' AND p_rule.job_ids IS NULL
-           AND (p_rule.filter -> 'states' ? 'available') IS NOT FALSE
-           AND (p_rule.spec ->> 'per' ~ '^(kind$|tag:)') IS NOT FALSE;
 
 -- Returns the rules and values that surely match the jobs at some positions. It leaves out a rule
 -- that has let the job through, and the rules of an action that has done its work for the job.
@@ -199,3 +208,6 @@ BEGIN
                     ELSE true END
         HAVING count(*) = cardinality(p_rules));
 END $$;
+
+-- A function of earlier schema versions.
+DROP FUNCTION IF EXISTS awa.reads_only_labels;

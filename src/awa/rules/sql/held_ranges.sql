@@ -127,8 +127,10 @@ DECLARE
     page_max_rows constant int := 20000;
     page_max_growth constant int := 8;
     reading_max constant interval := interval '0.1 s';
+    groups_max_share constant float8 := 0.75;
     until constant timestamptz := clock_timestamp() + reading_max;
     is_first boolean := true;
+    groups_save_work boolean := true;
     page_rows int := greatest(least(2 * p_wanted::bigint + 16, page_max_rows),
                               CASE WHEN p_seeks_flood THEN search_rows END);
     began timestamptz;
@@ -141,7 +143,10 @@ BEGIN
         began := clock_timestamp();
         -- The first page has the jobs that awa.review_front has removed, which must stay removed.
         page := awa.read_held(p_lane, held, int8multirange(int8range(next_seq, NULL)) - held.seqs,
-                              page_rows, p_is_exact => is_first, p_may_add => true);
+                              page_rows, p_is_exact => is_first OR NOT groups_save_work,
+                              p_may_add => true);
+        -- Forming groups is wasted if nearly every job has values of its own.
+        groups_save_work := is_first OR page.evaluated < groups_max_share * page_rows;
         is_first := false;
         IF page.rules <> held.rules THEN
             held.rules := page.rules;

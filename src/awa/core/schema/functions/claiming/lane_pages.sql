@@ -4,12 +4,14 @@
 -- bound: p_limit rows
 -- params: the lane; positions from awa.unclaimed_among or awa.unclaimed_spans; the limit
 -- Some of the jobs may have left the lane: see awa.dead_between.
+DROP FUNCTION IF EXISTS awa.lane_page;
 CREATE OR REPLACE FUNCTION awa.lane_page(p_lane int, p_spans int8multirange, p_limit int)
-RETURNS TABLE (lane_seq bigint, job_id bigint, kind text, tags text[])
+RETURNS TABLE (lane_seq bigint, job_id bigint, kind text, tags text[], args json, metadata jsonb)
 LANGUAGE sql STABLE BEGIN ATOMIC
-    SELECT entry.lane_seq, entry.job_id, entry.kind, entry.tags
+    SELECT entry.lane_seq, entry.job_id, entry.kind, entry.tags, entry.args, entry.metadata
       FROM unnest(p_spans) span CROSS JOIN LATERAL (
-           SELECT stored.lane_seq, stored.job_id, stored.kind, stored.tags
+           SELECT stored.lane_seq, stored.job_id, stored.kind, stored.tags, stored.args,
+                  stored.metadata
              FROM awa.lane_rows stored
             WHERE stored.lane_id = p_lane AND stored.unclaimed
               AND stored.lane_seq >= lower(span) AND stored.lane_seq < upper(span)
