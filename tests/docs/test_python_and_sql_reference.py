@@ -41,8 +41,7 @@ async def test_install_guide_has_the_size_of_the_schema(conn: Any) -> None:
 
 
 def test_all_filter_fields_are_documented_with_their_cost() -> None:
-    page = text_of(OPERATIONS)
-    rows = re.findall(r"^\| (`.*?) \| .* \| (index|scan).* \|$", page, re.M)
+    rows = re.findall(r"^\| `.* \| (`.*) \| (index|scan).* \|$", text_of(SEARCH), re.M)
     documented = {name: cost for names, cost in rows for name in re.findall(r"`(\w+)`", names)}
     assert set(documented) == set(JobFilter.model_fields)
     assert {n: c for n, c in documented.items() if c != FIELDS[n].cost} == {}
@@ -50,7 +49,7 @@ def test_all_filter_fields_are_documented_with_their_cost() -> None:
 
 def test_all_search_words_are_documented_with_their_fields() -> None:
     words, fields = set(), set()
-    for left, right in re.findall(r"^\| (`.*) \| (`.*) \|$", text_of(SEARCH), re.M):
+    for left, right in re.findall(r"^\| (`.*) \| (`.*) \| .* \|$", text_of(SEARCH), re.M):
         fields |= set(re.findall(r"`(\w+)`", right))
         for example in re.findall(r"`([^`]+)`", left):
             search.parse(example, now=datetime.now(UTC))
