@@ -1,7 +1,7 @@
 """The README's table about speed, and the chart. Both repeat figures of docs/explain/numbers.md."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from html import escape
 
 from bench.published import RELEASE_LINES, Published, PublishedFigure, markdown_table
@@ -27,7 +27,10 @@ README_ROWS = {
     "Time until a job behind 100,000 cancelled jobs starts (Awa with a hold)": (
         "flood-cancel-held",
     ),
+    "p99 time until another queue's job starts, during a move of a million jobs": ("move-pickup",),
 }
+# The reference of these lines is Awa under other conditions, and not another queue.
+OWN_REFERENCES = {"move-pickup"}
 # Each group has a bar for Awa, and one for the reference of each line.
 GROUPS = {
     "Throughput, 10 KB jobs, server with lz4": ("real-graphile", "real-pgqueuer"),
@@ -39,21 +42,30 @@ OWN_COLOUR, OTHER_COLOUR = "#0f766e", "#a8b3bd"
 
 def readme_table(published: Published) -> str:
     """Return a few figures of Awa and of other queues, whichever is better."""
-    rows = []
-    for what, keys in README_ROWS.items():
-        if measured := [key for key in keys if key in published]:
-            amount = published[measured[0]].amount
-            unit = amount.split()[1]
-            cells = {"": amount} | {
-                RELEASE_LINES[key].reference: published[key].reference for key in measured
-            }
-            best = _clearly_best(cells, is_rate=unit.endswith("/s"))
-            first, *others = (
-                ("{} **{} {}**" if name == best else "{} {} {}").format(name, cell.split()[0], unit)
-                for name, cell in cells.items()
-            )
-            rows.append((what, first, ", ".join(others)))
+    rows = [
+        (what, *_cells(published, measured))
+        for what, keys in README_ROWS.items()
+        if (measured := [key for key in keys if key in published])
+    ]
     return markdown_table(("measurement", "Awa", "other queues"), rows)
+
+
+def _cells(published: Published, keys: Sequence[str]) -> tuple[str, str]:
+    """Return the cell of Awa and the cell of the other queues, for the lines of one row."""
+    figure = published[keys[0]]
+    number, unit, *_ = figure.amount.split()
+    if keys[0] in OWN_REFERENCES:
+        baseline = f"{figure.reference.split()[0]} {unit} {RELEASE_LINES[keys[0]].reference}"
+        return f"{number} {unit} ({baseline})", "not measured"
+    cells = {"": figure.amount} | {
+        RELEASE_LINES[key].reference: published[key].reference for key in keys
+    }
+    best = _clearly_best(cells, is_rate=unit.endswith("/s"))
+    first, *others = (
+        ("{} **{} {}**" if name == best else "{} {} {}").format(name, cell.split()[0], unit)
+        for name, cell in cells.items()
+    )
+    return first, ", ".join(others)
 
 
 def _clearly_best(cells: Mapping[str, str], *, is_rate: bool) -> str | None:

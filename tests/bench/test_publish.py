@@ -106,6 +106,12 @@ def test_chart_and_readme_show_the_published_run(save, root):
     assert {readme.count(what) for what in summary.README_ROWS} == {1}
 
 
+def test_readme_compares_the_wait_during_a_move_with_awa_itself(save, root):
+    publish([save("a", 342)], root)
+    (row,) = re.findall(r".*move of a million jobs.*", (root / README).read_text())
+    assert row.endswith("| 342 units (100 units without the operation) | not measured |")
+
+
 def test_failed_row_leaves_no_figure_of_an_earlier_run(save, root, page):
     publish([save("a", 777), save("b", 333, failed=["cancel"])], root)
     assert "`make bench ROWS=cancel` measures further figures" in page.read_text()
