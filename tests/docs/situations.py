@@ -29,11 +29,6 @@ async def leader(client: awa.AsyncClient) -> None:
     await client.start(roles={"maintenance"})
 
 
-async def no_leader(client: awa.AsyncClient) -> None:
-    """Stop maintenance. A page's blocking calls would suspend it while it holds locks."""
-    await client.shutdown()
-
-
 async def worker(client: awa.AsyncClient, queue: str) -> None:
     """Run maintenance, and the tasks of earlier situations, until the page ends."""
     await client.start([queue])
