@@ -1,9 +1,9 @@
 """Dead letters: if a retry and a purge choose the same job, exactly one of them gets it."""
 
-from awa.core.engine.change import moved
 from awa.dead_letters import service as dead_letters
 from tests.batch.kit import delete_ended, letter_ids
 from tests.concurrency.stage import Actor, Stage
+from tests.fixtures.engine import moved
 
 
 async def dead_letter(actor: Actor) -> int:

@@ -30,7 +30,7 @@ from awa.core.engine.working import runtimes
 from awa.core.engine.working.claim import ClaimedJob, claim
 from awa.core.engine.working.finish import Ending, finish
 from awa.core.errors import AwaError
-from tests.fixtures.engine import new_job
+from tests.fixtures.engine import moved, new_job
 
 QUEUES = ("alpha", "beta", "gamma")
 STALLED_S = 60.0
@@ -260,7 +260,7 @@ async def _retry(totals: Totals, number: int) -> None:
     conn = await totals.connect()
     while totals.should_continue:
         totals.counts["retried manually"] += len(
-            engine.moved(await engine.retry_jobs(conn, _some(totals, 10)))
+            moved(await engine.retry_jobs(conn, _some(totals, 10)))
         )
         await totals.pause(0.05)
     await conn.close()

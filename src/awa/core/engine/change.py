@@ -108,7 +108,7 @@ async def cancel_one(conn: Connection, job_id: int, at: Position, reason: str | 
 
 
 async def explain_one(conn: Connection, job_id: int) -> str:
-    """Return why a job isn't waiting, like `explain_not_waiting`. Keeps no partition locked."""
+    """Return why a job isn't waiting, as awa.explain_not_waiting. Keeps no partition locked."""
     return str(await run.value(conn, "awa.explain_holder", {"job": job_id}) or "not_found")
 
 
@@ -133,19 +133,6 @@ async def retry_jobs(conn: Connection, ids: Sequence[int]) -> list[Retried]:
     """
     rows = await run.tuples(conn, "awa.retry_jobs", {"ids": list(ids)})
     return [Retried(*row) for row in rows]
-
-
-def moved(retried: Sequence[Retried]) -> list[int]:
-    """Return the ids of the jobs that were moved."""
-    return [job.job_id for job in retried if job.outcome == "moved"]
-
-
-async def explain_not_waiting(conn: Connection, ids: Sequence[int]) -> dict[int, str]:
-    """Return why jobs aren't waiting: claimed, finished, cancelled, locked (try again) or
-    not_found.
-    """
-    reasons = await run.tuples(conn, "awa.explain_not_waiting", {"ids": list(ids)})
-    return dict(reasons)
 
 
 def _positions(locked: Sequence[Waiting]) -> dict[str, Any]:
