@@ -17,6 +17,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import ValidationError
 from awa.core.fleet.gather import Gathered
+from awa.core.support.waiting import running_loop
 from awa.cron import service
 from awa.cron.declarations import tick_after
 from awa.cron.service import CronJob
@@ -135,9 +136,7 @@ async def recorded(
 
 async def off_loop(compute: Callable[[], T]) -> T:
     """Compute many ticks in a thread. Django's calls have no event loop, and can't wait for one."""
-    try:
-        asyncio.get_running_loop()
-    except RuntimeError:
+    if running_loop() is None:
         return compute()
     return await asyncio.to_thread(compute)
 

@@ -25,7 +25,7 @@ from awa.apps.worker.attempts.results import RETURNED, AttemptResult
 from awa.apps.worker.running.executors import InPool
 from awa.apps.worker.running.job import RunningJob
 from awa.apps.worker.running.timeouts import applies_timeout, timeout_of_job
-from awa.apps.worker.support.exceptions import ProcessDied, RemoteTraceback
+from awa.apps.worker.support.exceptions import ProcessDied, RemoteTraceback, is_cancelling
 from awa.contrib.celery import process
 from awa.contrib.celery.effects import JOIN_CHORD, REPORT_END, Claim
 from awa.contrib.celery.internals.application import Application, Limits
@@ -186,7 +186,7 @@ class Handlers:
         except GeneratorExit:
             raise
         except BaseException as problem:  # an escaped exception must not cause a rerun
-            is_stopped = attempt.why is not None or _is_cancelling()
+            is_stopped = attempt.why is not None or is_cancelling()
             if is_stopped and not (
                 attempt.why is StopReason.SHUTDOWN and has_begun and not limits.acks_late
             ):
@@ -284,12 +284,6 @@ class Handlers:
 
 def _attempt_of(job: Job[Any]) -> Attempt:
     return cast("RunningJob[Any]", job)._attempt
-
-
-def _is_cancelling() -> bool:
-    """Return whether the worker has cancelled the handler. A task can raise that error too."""
-    runner = asyncio.current_task()
-    return runner is not None and runner.cancelling() > 0
 
 
 def _report_later(job: Job[Any]) -> Draft[Any] | None:

@@ -96,12 +96,13 @@ def only_exceptions() -> Iterator[None]:
     except Exception:
         raise
     except BaseException as problem:
-        if is_from_outside(problem) or _is_cancelled():
+        if is_from_outside(problem) or is_cancelling():
             raise
         raise RuntimeError(f"{type(problem).__name__}: {text_of(problem)}") from problem
 
 
-def _is_cancelled() -> bool:
+def is_cancelling() -> bool:
+    """Return whether the current task was cancelled. Its code can raise that error too."""
     task = asyncio.current_task()
     return task is not None and task.cancelling() > 0
 

@@ -16,6 +16,7 @@ from typing import Any, TypeAlias, TypeVar
 
 from awa.core.errors import Conflict
 from awa.core.interpreter.cycles import free_soon
+from awa.core.support.waiting import running_loop
 
 T = TypeVar("T")
 
@@ -24,11 +25,7 @@ def from_thread(loop: asyncio.AbstractEventLoop, coroutine: Coroutine[Any, Any, 
     """Run a coroutine on the event loop from the thread of a synchronous handler, and return its
     result.
     """
-    try:
-        here = asyncio.get_running_loop()
-    except RuntimeError:
-        here = None
-    if here is loop:
+    if running_loop() is loop:
         coroutine.close()
         raise Conflict(
             "this call would block its own event loop",
