@@ -18,6 +18,7 @@ from typing import Any, ClassVar, Final
 from urllib.parse import urlsplit
 from uuid import UUID
 
+from awa.core.checks import check_member
 from awa.core.errors import AwaError, FieldProblem, ValidationError, invalid_field
 from awa.core.outcome import DELAY_MAX_S, TerminalError
 
@@ -202,12 +203,7 @@ def path_of(callback_id: UUID, action: Action) -> str:
 
 def check_action(action: object) -> Action:
     """Return the action: complete, fail, retry, resume or heartbeat."""
-    try:
-        return Action(action)  # type: ignore[arg-type]
-    except ValueError:
-        raise invalid_field(
-            "action", f"expected one of {', '.join(Action)}, got {action!r}"
-        ) from None
+    return check_member(action, "action", Action)
 
 
 def check_callback_id(callback: object, *, field: str = "callback_id") -> UUID:

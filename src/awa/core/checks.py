@@ -3,11 +3,13 @@ ValidationError.
 """
 
 from collections.abc import Iterable, Mapping
+from enum import StrEnum
 from typing import Final, Protocol, TypeVar
 
 from awa.core.errors import ValidationError, invalid_field
 
 T_co = TypeVar("T_co", covariant=True)
+E = TypeVar("E", bound=StrEnum)
 
 QUEUE_NAME_MAX_CHARS: Final = 200
 KIND_MAX_CHARS: Final = 200
@@ -124,6 +126,14 @@ def check_whole_number(value: object, field: str, lowest: int, highest: int) -> 
     if not lowest <= value <= highest:
         raise invalid_field(field, f"must be between {lowest} and {highest}, got {value}")
     return value
+
+
+def check_member(value: object, field: str, choices: type[E]) -> E:
+    """Return the member of an enumeration that has this value."""
+    try:
+        return choices(value)  # type: ignore[arg-type]
+    except ValueError:
+        raise invalid_field(field, f"expected one of {', '.join(choices)}, got {value!r}") from None
 
 
 def _refuse_surrogates(field: str, text: str) -> None:

@@ -12,7 +12,7 @@ from zoneinfo import ZoneInfo
 from cronsim import CronSim, CronSimError
 
 from awa.core import context
-from awa.core.checks import check_queue
+from awa.core.checks import check_member, check_queue
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, invalid_fields
 from awa.core.job import ENQUEUED_BY_KEY
 from awa.core.options import EXPIRES_KEY, JobOptions, check_options
@@ -85,7 +85,7 @@ def make_schedule(
         lambda: check_schedule_name(name),
         lambda: check_timezone(timezone),
         lambda: read_expression(cron_expr),
-        lambda: _check_missed(missed),
+        lambda: check_member(missed, "missed", Missed),
         lambda: _check_jitter(jitter),
         lambda: _check_bounds(start, end),
         lambda: _refuse_per_job(options),
@@ -105,7 +105,7 @@ def make_schedule(
         name=check_schedule_name(name),
         cron_expr=expression,
         timezone=zone,
-        missed=_check_missed(missed),
+        missed=check_member(missed, "missed", Missed),
         job=_without_parent(job),
         jitter_s=_check_jitter(jitter),
         bounds=_check_bounds(start, end),
@@ -165,15 +165,6 @@ def explain(cron_expr: str) -> str:
         )
     except CronSimError:
         return cron_expr
-
-
-def _check_missed(missed: object) -> Missed:
-    try:
-        return Missed(missed)  # type: ignore[arg-type]
-    except ValueError:
-        raise invalid_field(
-            "missed", f"expected one of {', '.join(Missed)}, got {missed!r}"
-        ) from None
 
 
 def _check_jitter(jitter: object) -> int:

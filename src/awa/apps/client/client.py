@@ -18,12 +18,12 @@ from awa.apps.client.workflows import WorkflowMethods
 from awa.batch.client.methods import BatchMethods
 from awa.callbacks.client import CallbackMethods
 from awa.core import lazy
-from awa.core.checks import QUEUE_DEFAULT
+from awa.core.checks import QUEUE_DEFAULT, check_member
 from awa.core.errors import Conflict, invalid_field
 from awa.core.job import CURRENT_JOB
 from awa.core.logs import Log
 from awa.core.support.objects import without_collections
-from awa.core.tasks.task import Event, H, L, check_event
+from awa.core.tasks.task import Event, H, L
 from awa.core.units.times import in_seconds
 from awa.cron.client import CronMethods
 from awa.dead_letters.client import DeadLetterMethods
@@ -125,7 +125,7 @@ class RunMethods(ScheduleMethods, RuleMethods):
             ... async def report(event: awa.JobEvent) -> None:
             ...     print(f"Job {event.job.id} failed: {event.exception}")
         """
-        checked_event = check_event(event)
+        checked_event = check_member(event, "event", Event)
         if self._node is not None:
             raise Conflict("register hooks before starting the client")
 

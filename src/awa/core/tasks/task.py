@@ -73,14 +73,6 @@ Hook: TypeAlias = Callable[[JobEvent], Awaitable[None] | None]
 H = TypeVar("H", bound=Hook)
 
 
-def check_event(event: object) -> Event:
-    """Return the event with this name."""
-    try:
-        return Event(event)  # type: ignore[arg-type]
-    except ValueError:
-        raise invalid_field("event", f"expected one of {', '.join(Event)}, got {event!r}") from None
-
-
 A = TypeVar("A")
 
 # A function that returns the jobs to insert after a job has ended: arguments, Drafts, or nothing.
