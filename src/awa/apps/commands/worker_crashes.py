@@ -6,7 +6,7 @@ import asyncio
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import CancelledError
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any, Final, TypeAlias
 
@@ -22,7 +22,7 @@ from awa.core.db import run
 from awa.core.db.errors import mapped_errors
 from awa.core.db.own_pool import OwnPool
 from awa.core.db.pool import Pool, connect_like
-from awa.core.db.run import Connection
+from awa.core.db.run import Borrow, Connection
 from awa.core.engine.observing import metrics
 from awa.core.errors import AwaError
 from awa.core.logs import Log
@@ -30,7 +30,6 @@ from awa.toolkit.cli.options import Options
 
 DATABASE_TIMEOUT_S: Final = 5.0
 
-_Borrow: TypeAlias = Callable[[], AbstractAsyncContextManager[Connection]]
 _Work: TypeAlias = Callable[[Connection], Awaitable[None]]
 
 log = Log("awa.supervisor")
@@ -131,8 +130,8 @@ def _on_reserved_connections(
         future.result(DATABASE_TIMEOUT_S)
 
 
-async def _in_each_database(borrows: Sequence[_Borrow], work: _Work) -> None:
-    async def use(borrow: _Borrow) -> None:
+async def _in_each_database(borrows: Sequence[Borrow], work: _Work) -> None:
+    async def use(borrow: Borrow) -> None:
         try:
             with mapped_errors():
                 async with asyncio.timeout(DATABASE_TIMEOUT_S), borrow() as conn:

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager
+from collections.abc import Mapping, Sequence
 from itertools import takewhile
 from time import monotonic
 from typing import Any, Final
@@ -14,7 +13,7 @@ from awa.apps.worker.support.pacing import Retry
 from awa.contrib.celery.messages import KEY, celery_metadata, stamp_keys
 from awa.core import json
 from awa.core.db import run
-from awa.core.db.run import Connection
+from awa.core.db.run import Borrow
 from awa.core.engine.working.claim import ClaimedJob
 from awa.core.errors import DatabaseError
 
@@ -24,8 +23,6 @@ REVOCATIONS_MAX_AGE_S: Final = 0.1
 RATE_WAIT_MAX_S: Final = 0.5
 # The errors of attempts whose worker is gone, or didn't have the task.
 _UNREPORTED: Final = frozenset({"RuntimeLost", "Stranded", "UnknownJobKind"})
-
-Borrow = Callable[[], AbstractAsyncContextManager[Connection]]
 
 
 class RevokedAndProbes:
