@@ -139,11 +139,9 @@ def in_job_database(*, waits: bool = False) -> Callable[[F], F]:
     return decorate
 
 
-async def each(
-    target: Target, work: Callable[[Connection], Awaitable[T]], ignore: Errors = ()
-) -> dict[str, T]:
+async def each(target: Target, work: Callable[[Connection], Awaitable[T]]) -> dict[str, T]:
     """Return the results of the reachable databases by name, as `Gathered.check` decides."""
-    return (await gather(target, lambda _, conn: work(conn))).check(ignore).results
+    return (await gather(target, lambda _, conn: work(conn))).check().results
 
 
 def holder_of(read: Callable[[Connection], Awaitable[object]]) -> Locate:
