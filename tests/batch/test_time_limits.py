@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from awa.batch.advice import running_jobs
-from awa.batch.counting import left_out, searching
+from awa.batch.counting import left_out
 from awa.batch.gates import approval
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.previewing.outline import outline
@@ -122,7 +122,7 @@ async def each_state(world):
 def nothing_is_quick(monkeypatch):
     if_quick = time_limits.rows_if_quick
     monkeypatch.setattr(
-        searching,
+        left_out,
         "rows_if_quick",
         lambda conn, _: if_quick(conn, partial(run.rows_of, conn, CANCELLED, {})),
     )

@@ -20,7 +20,6 @@ from awa.batch.advice.part import Advice
 from awa.batch.counting.searching import Selection
 from awa.batch.counting.tally import Tally
 from awa.batch.kinds.base import Kind
-from awa.batch.selecting.time_limits import rows_if_quick
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.db.run import Connection
 from awa.core.fleet.gather import is_member
@@ -47,9 +46,7 @@ async def advise(
         warnings = coded(Code.EFFECT_OF_KIND, await findings()) if findings else []
         warnings += await general.about_ticks(conn, change, jobs)
         warnings += await older_leader.warnings(conn, change, jobs)
-        of_workers = await still_starting.warning(
-            conn, change, jobs, counted.changing, partial(rows_if_quick, conn)
-        )
+        of_workers = await still_starting.warning(conn, change, jobs, counted.changing)
         has_jobs_behind = await jobs_behind.would_start(conn, change, counted.changing)
     if not change.is_rule:
         warnings += await general.about_freeze(conn)
@@ -92,8 +89,7 @@ async def advise_on_search(
         findings = [reworded(text, for_database(text, database)) for text in findings]
         if spec.fleet_warning:
             warnings.append(spec.fleet_warning)
-    count_relatives = partial(rows_if_quick, conn, partial(read, "advice/relatives"))
-    findings += await relatives.warnings(conn, spec.relatives, count_relatives)
+    findings += await relatives.warnings(conn, spec.relatives, partial(read, "advice/relatives"))
     of_kind = coded(Code.EFFECT_OF_KIND, warnings + spec.warnings())
     return replace(advice, findings=findings, of_kind=of_kind, cancelled_by=cancelled_by)
 

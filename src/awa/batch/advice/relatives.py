@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from awa.batch.kinds.base import Sentences
+from awa.batch.selecting.time_limits import rows_if_quick
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.units.formatting import quantity
@@ -14,12 +15,12 @@ _UNCOUNTED: Final = "The children of the workflows among these jobs could not be
 
 
 async def warnings(
-    conn: Connection, sentences: Sentences, count: Callable[[], Awaitable[list[Row] | None]]
+    conn: Connection, sentences: Sentences, count: Callable[[], Awaitable[list[Row]]]
 ) -> list[str]:
-    """Return the sentences that apply. `count` returns None if it would take too long."""
+    """Return the sentences that apply. `count` gets only a short time."""
     if not sentences or not await run.value(conn, "selecting/any_workflows"):
         return []
-    if (rows := await count()) is None:
+    if (rows := await rows_if_quick(conn, count)) is None:
         return [Coded(Code.RELATIVES, _UNCOUNTED)]
     counts = rows[0]
     words = {name: _in_words(name, number) for name, number in counts.items()}

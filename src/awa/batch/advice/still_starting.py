@@ -3,7 +3,7 @@
 If other jobs wait behind them, one warning says both, also for a move.
 """
 
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 from typing import Final
 
@@ -14,6 +14,7 @@ from awa.batch.advice.part import Advice
 from awa.batch.consequences.change import Change
 from awa.batch.rows import Preview
 from awa.batch.selecting.candidates import Candidates
+from awa.batch.selecting.time_limits import rows_if_quick
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.query.ties import TIES
@@ -44,11 +45,7 @@ _REPAIRED_VALUES: Final = frozenset({"args", "kind", "concurrency_limit"})
 
 
 async def warning(
-    conn: Connection,
-    change: Change,
-    jobs: Candidates,
-    groups: Sequence[Row],
-    if_quick: Callable[..., Awaitable[list[Row] | None]],
+    conn: Connection, change: Change, jobs: Candidates, groups: Sequence[Row]
 ) -> str | None:
     """Return the warning if workers serve some of the available jobs in the changing `groups`."""
     pairs = {(group["queue"], group["kind"]) for group in groups if _must_not_start(change, group)}
@@ -60,7 +57,8 @@ async def warning(
         return None
     if status["has_holds"]:
         fragments = {"is_held": sql.SQL(TIES["held"].sql)}
-        if await if_quick(partial(jobs.read, conn, "advice/unheld_job", fragments)) == []:
+        read = partial(jobs.read, conn, "advice/unheld_job", fragments)
+        if await rows_if_quick(conn, read) == []:
             return None
     if change.filter is not None and await holds.is_possible(conn, change.filter.to_json()):
         return ADVISES_HOLD

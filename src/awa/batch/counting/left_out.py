@@ -4,7 +4,6 @@ Running jobs are few, and are always counted. The others may be millions, so the
 only if that is quick, and otherwise says that it hasn't.
 """
 
-from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -13,6 +12,7 @@ from psycopg import sql
 
 from awa.batch.kinds.base import Kind
 from awa.batch.selecting.candidates import Counts
+from awa.batch.selecting.time_limits import rows_if_quick
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.query.filter import JobFilter, is_by_id
@@ -22,10 +22,6 @@ from awa.core.states import JobState
 
 # More rows can't be read in time, so trying would only delay the preview.
 HISTORY_MAX_ROWS: Final = 500_000
-
-
-# Runs a query with a time limit, and returns None if it takes too long.
-IfQuick = Callable[[Callable[[], Awaitable[list[Row]]]], Awaitable[list[Row] | None]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +39,7 @@ class LeftOut:
             return {}
         return _by_state(await self._read({JobState.RUNNING}))
 
-    async def others(self, if_quick: IfQuick, *, is_empty: bool) -> tuple[Counts, set[JobState]]:
+    async def others(self, *, is_empty: bool) -> tuple[Counts, set[JobState]]:
         """Return the counts of the other states, and the states that weren't counted.
 
         If the operation `is_empty`, these counts explain why, so they are always tried.
@@ -56,7 +52,7 @@ class LeftOut:
             uncounted |= completed
         # Completed jobs get their own query, so that its timeout doesn't lose the other counts.
         for group in filter(None, (states - completed, completed - uncounted)):
-            rows = await if_quick(partial(self._read, group))
+            rows = await rows_if_quick(self.conn, partial(self._read, group))
             if rows is None:
                 uncounted |= group
             else:

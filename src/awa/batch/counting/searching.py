@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from functools import partial
 
 from awa.batch.consequences.change import Change
 from awa.batch.counting import left_out, list_reports
@@ -13,7 +12,6 @@ from awa.batch.rows import FilterCost, Unmatched
 from awa.batch.selecting import unchecked
 from awa.batch.selecting.candidates import Candidates, candidates, matching
 from awa.batch.selecting.plan import ParsedOperation
-from awa.batch.selecting.time_limits import rows_if_quick
 from awa.core.db.run import Connection
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
@@ -83,7 +81,7 @@ async def count_selection(
         unchecked=selection.unchecked,
     )
     if rule is None:
-        counted = await _with_other_states(conn, counted, ineligible)
+        counted = await _with_other_states(counted, ineligible)
     if selection.unmatched is not None:
         counted = counted.having(unmatched=selection.unmatched)
 
@@ -97,13 +95,9 @@ async def count_selection(
     )
 
 
-async def _with_other_states(
-    conn: Connection, counted: Tally, ineligible: left_out.LeftOut
-) -> Tally:
+async def _with_other_states(counted: Tally, ineligible: left_out.LeftOut) -> Tally:
     """Add the ineligible jobs that aren't running."""
-    counts, uncounted = await ineligible.others(
-        partial(rows_if_quick, conn), is_empty=not counted.summary["total_matched"]
-    )
+    counts, uncounted = await ineligible.others(is_empty=not counted.summary["total_matched"])
     counts |= counted.summary["ineligible"] or {}
     by_state = None if uncounted and not counts else dict(sorted(counts.items()))
     return counted.having(ineligible=by_state, uncounted_states=sorted(map(str, uncounted)))

@@ -348,10 +348,7 @@ async def _preview_part(
     )
     advice = await advise(conn, counted, max_ms=max_ms)
     read = partial(run.rows, conn, "advice/undone_relatives", {"id": operation["id"]})
-    count_relatives = partial(rows_if_quick, conn, read)
-    family_warnings = await relatives.warnings(
-        conn, get(spec.op_kind).undo_relatives, count_relatives
-    )
+    family_warnings = await relatives.warnings(conn, get(spec.op_kind).undo_relatives, read)
     warnings = spec.warnings() if counted.summary["total_matched"] else []
     ordered = partial(run.rows, conn, "undoing/ordered_job", {"id": operation["id"]})
     if warnings and await rows_if_quick(conn, ordered) != []:
@@ -381,7 +378,7 @@ async def _of_same_effect(conn: Connection, undo: Undo, jobs: Candidates, max_ms
         for row in await jobs.read(conn, "undoing/same_effect", limit=EFFECTS_MAX_COUNT):
             spec = get(row["op_kind"]).parse(row["spec"])
             read = partial(matching(spec, JobFilter()).only(row["ids"]).read, conn)
-            count_relatives = partial(rows_if_quick, conn, partial(read, "advice/relatives"))
+            count_relatives = partial(read, "advice/relatives")
             warnings += spec.warnings() + await spec.findings(read)
             warnings += await relatives.warnings(conn, spec.relatives, count_relatives)
     return coded(Code.EFFECT_OF_KIND, dict.fromkeys(warnings))
