@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from datetime import datetime
+from functools import partial
 from time import monotonic
 from typing import Any, Final, TypeAlias, TypedDict, cast
 
@@ -170,11 +171,7 @@ async def set_job_priority(
 ) -> Job[Any]:
     """Change the priority of a waiting job. Raises NotFound, and Conflict if it doesn't wait."""
     check_priority(priority)
-
-    async def waiting() -> bool:
-        locked = await engine.lock_waiting(conn, [job_id])
-        return bool(locked) and _relocated(await engine.relocate(conn, locked, priority=priority))
-
+    waiting = partial(_relocate, conn, job_id, engine.relocate, priority=priority)
     spec = {"priority": priority}
     async with _warning(conn, job_id, "set_priority", spec, warn):
         change = RecordedChange("given", f"priority {priority}")
@@ -196,13 +193,7 @@ async def move_job(
     check_queue(queue)
     if priority is not None:
         check_priority(priority)
-
-    async def waiting() -> bool:
-        locked = await engine.lock_waiting(conn, [job_id])
-        return bool(locked) and _relocated(
-            await engine.relocate(conn, locked, queue=queue, priority=priority)
-        )
-
+    waiting = partial(_relocate, conn, job_id, engine.relocate, queue=queue, priority=priority)
     with_priority = f" with priority {priority}" if priority else ""
     change = RecordedChange("moved", f"to {queue}{with_priority}")
     warnings = await remarks.about_target(conn, queue)
@@ -223,11 +214,7 @@ async def reschedule_job(
 ) -> Job[Any]:
     """Change when a waiting job is due. Raises NotFound, and Conflict if it doesn't wait."""
     due = check_run_at(run_at)
-
-    async def waiting() -> bool:
-        locked = await engine.lock_waiting(conn, [job_id])
-        return bool(locked) and _relocated(await engine.reschedule(conn, locked, due))
-
+    waiting = partial(_relocate, conn, job_id, engine.reschedule, run_at=due)
     change = RecordedChange("rescheduled", f"to {exact_time(due)}")
     spec = {"run_at": due}
     async with _warning(conn, job_id, "reschedule", spec, warn):
@@ -325,8 +312,15 @@ async def wait_for_lock(conn: Connection, job_id: int, began_s: float) -> None:
     await run.rows(conn, "db/pause", {"seconds": LOCKED_PAUSE_S})
 
 
-def _relocated(outcomes: list[engine.Relocated]) -> bool:
-    """Return whether the job has the wanted values now."""
+async def _relocate(
+    conn: Connection,
+    job_id: int,
+    relocate: Callable[..., Awaitable[list[engine.Relocated]]],
+    **values: object,
+) -> bool:
+    """Lock and change a waiting job. Return whether it has the wanted values now."""
+    locked = await engine.lock_waiting(conn, [job_id])
+    outcomes = await relocate(conn, locked, **values) if locked else []
     for outcome in outcomes:
         if outcome.outcome == "waiting_external":
             raise Conflict(
