@@ -10,7 +10,7 @@ from awa.core.query.searching.search_words import word
 from awa.releases import service
 from awa.releases.service import Release
 from awa.toolkit.cli.output import Column, short_time
-from awa.toolkit.cli.session import Session, in_session, run
+from awa.toolkit.cli.session import Session, in_session
 
 app = typer.Typer(help="List releases, and pause or resume their workers.", no_args_is_help=True)
 
@@ -54,8 +54,9 @@ async def list_releases(
 
 
 @app.command("pause")
-def pause(
-    context: typer.Context,
+@in_session
+async def pause(
+    session: Session,
     release: ReleaseName,
     reason: Reason = None,
     allow_unknown: Annotated[
@@ -66,16 +67,12 @@ def pause(
     ] = False,
 ) -> None:
     """Stop the workers of a release from claiming jobs. Running jobs finish."""
-
-    async def work(session: Session) -> None:
-        row = await session.call(service.pause, release, None, reason, allow_unknown=allow_unknown)
-        words = f"The workers of the release {release} claim no more jobs. Running jobs finish."
-        session.out.result(row, words)
-        if row["deployed_at"] is not None:
-            count = Command.of("job", "count", word("release", release), "--by", "kind")
-            session.out.suggest("To see what they have run: ", count, style="dim")
-
-    run(context, work)
+    row = await session.call(service.pause, release, None, reason, allow_unknown=allow_unknown)
+    words = f"The workers of the release {release} claim no more jobs. Running jobs finish."
+    session.out.result(row, words)
+    if row["deployed_at"] is not None:
+        count = Command.of("job", "count", word("release", release), "--by", "kind")
+        session.out.suggest("To see what they have run: ", count, style="dim")
 
 
 @app.command("resume")
