@@ -121,12 +121,8 @@ async def overview_page(request: Request) -> Response:
     )
 
 
-def _values(series: Sequence[charts.Row], column: str) -> list[float | None]:
-    return [minute[column] for minute in series]
-
-
 def _spark(series: Sequence[charts.Row], name: str) -> Markup:
-    values = _values(series, f"{name}_per_s")
+    values = [minute[f"{name}_per_s"] for minute in series]
     if name == "failed":
         values = [failures.failed_attempts(minute) for minute in series]
     known = [value for value in values if value is not None]

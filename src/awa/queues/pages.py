@@ -163,11 +163,6 @@ async def _drain_page(
     )
 
 
-async def _detail(request: Request, name: str) -> read.QueueDetail:
-    async with reading(request) as conn:
-        return await read.detail(conn, name)
-
-
 def _waiting(queue: read.Queue) -> Count:
     return total(queue["depth"][state] for state in WAITING_STATES)
 
@@ -234,7 +229,8 @@ async def _page(
     form: Form | None = None,
     problems: Mapping[str, str] | None = None,
 ) -> Response:
-    queue = await _detail(request, name)
+    async with reading(request) as conn:
+        queue = await read.detail(conn, name)
     jobs = queue["rate_limit"]
     period_s = queue["rate_period_s"]
     rate = rate_words(jobs, period_s) if jobs and period_s else ""

@@ -31,12 +31,6 @@ class UndoScope:
         command = Command.of("bulk", "undo", operation_id, *search_words(self.filter))
         return command.plus("--also-ran") if self.also_ran else command
 
-    def not_moved_back(
-        self, spec: Mapping[str, Any], skipped: Mapping[str, int] | None, *, is_whole: bool
-    ) -> list[str]:
-        """Return the `move_back_advice` as sentences with commands."""
-        return [str(advice) for advice in self.move_back_advice(spec, skipped, is_whole=is_whole)]
-
     def move_back_advice(
         self, spec: Mapping[str, Any], skipped: Mapping[str, int] | None, *, is_whole: bool
     ) -> list["Advice"]:

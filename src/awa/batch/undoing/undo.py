@@ -311,12 +311,12 @@ async def preview_restored(
         preview["filter"] = masked_filter
     scope = UndoScope.of(preview)
     is_whole = max_jobs is None
-    skip_warnings = scope.not_moved_back(preview["spec"], preview["ineligible"], is_whole=is_whole)
+    advice = scope.move_back_advice(preview["spec"], preview["ineligible"], is_whole=is_whole)
     chain_warnings = chain.before_undo(operation_id, scope, is_whole=is_whole)
     preview["warnings"] = [
         *coded(Code.OTHER_STEPS, chain_warnings),
         *preview["warnings"],
-        *coded(Code.NOT_MOVED_BACK, skip_warnings),
+        *coded(Code.NOT_MOVED_BACK, map(str, advice)),
     ]
     return await with_approval(target, preview, gathered, with_policy=not is_subset)
 
