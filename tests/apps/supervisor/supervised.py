@@ -14,7 +14,7 @@ FAST = {
     "AWA_SHUTDOWN_TIMEOUT_S": "0",
 }
 MODULE = """
-import asyncio, atexit, concurrent.futures, os, threading, awa
+import asyncio, atexit, concurrent.futures, os, threading, time, awa
 client = awa.AsyncClient()
 
 def record(step):
@@ -43,6 +43,14 @@ pool = concurrent.futures.ThreadPoolExecutor(1)
 async def fill_pool(job):
     atexit.register(record, "exit")
     await asyncio.get_running_loop().run_in_executor(pool, threading.Event().wait)
+
+@client.task(dict, kind="delay_exit")
+def delay_exit(job):
+    @atexit.register
+    def wait_for_go():
+        record("exiting")
+        while not os.path.exists("go"):
+            time.sleep(0.01)
 
 @client.task(dict, kind="leak")
 def leak(job, kept=[]):

@@ -168,6 +168,27 @@ async def test_job_limit_of_one_waits_at_three_old_processes(
 
 
 @pytest.mark.long
+async def test_successor_starts_beside_a_long_job_once_an_old_process_has_exited(
+    run: Run, client: awa.AsyncClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("awa.apps.supervisor.process.KILL_AFTER_S", WAIT_S)
+    policy = replace(QUICK, isolates_jobs=True, is_recycled=True, draining_max_processes=1)
+    supervisor = await run(policy, "--max-jobs-per-process=1", "--queue=a=10")
+    await client.insert({}, kind="delay_exit", queue="a")
+    await steps_reached("exiting")
+    await client.insert({}, kind="hang", queue="a")
+    await steps_reached("exiting", "hanging")
+    await finding(client, "replacement_waits")
+    (tmp_path / "go").touch()
+    await pid_of_next_job(client, "a")
+
+    async def is_ready() -> bool:
+        return (await Health(supervisor).readyz()).status == HTTPStatus.OK
+
+    await eventually(is_ready)
+
+
+@pytest.mark.long
 async def test_process_that_does_not_respond_is_killed_and_restarted(
     run: Run, database_url: str
 ) -> None:

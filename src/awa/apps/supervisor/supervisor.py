@@ -9,6 +9,7 @@ they can't slow it down.
 from __future__ import annotations
 
 import asyncio
+import math
 import os
 from collections.abc import Coroutine, Sequence
 from contextlib import suppress
@@ -232,7 +233,7 @@ class Supervisor:
                 _log_replacement(process, cause)
             logged_code = cause.code
             if obstacle := self._obstacle(process, retiring) or cause.obstacle:
-                return await self._replace_after_its_end(process, cause, obstacle)
+                return await self._replace_after_retiring(process, retiring, cause, obstacle)
             self._overlapping.add(process)
             successor = await self._launch(process.number)
             if await replacement.wait_for_start(successor, cause):
@@ -275,21 +276,24 @@ class Supervisor:
             return f"the limit of {quantity(older, 'old process')} is reached"
         return None
 
-    async def _replace_after_its_end(
-        self, process: WorkerProcess, cause: Cause, obstacle: str
+    async def _replace_after_retiring(
+        self, process: WorkerProcess, older: Sequence[WorkerProcess], cause: Cause, obstacle: str
     ) -> WorkerProcess:
-        """Let a process finish its jobs, and only then start its successor."""
+        """Let a process finish its jobs. Start its successor when it ends, or when there is room.
+
+        An older process that has no jobs left, but is still exiting, makes room at any moment.
+        """
         _count_replacement(cause)
         retiring = self._spawn(self._retire(process))
-        await asyncio.wait((retiring,), timeout=self._policy.replacement_wait_s)
-        if not retiring.done() and await process.running_jobs():
-            words = (
-                f"{cause.words}, but must finish its jobs before it is replaced: {obstacle}. "
-                "Meanwhile, it takes no new jobs"
-            )
-            log.warning("%s %s.", process, words)
-            await process.note_wait(words, claims=False)
-        await retiring
+        report_at_s = monotonic() + self._policy.replacement_wait_s
+        while not retiring.done() and (cause.obstacle or self._obstacle(process, older)):
+            await asyncio.wait((retiring,), timeout=self._policy.drain_interval_s)
+            if monotonic() >= report_at_s:
+                report_at_s = math.inf
+                await _report_wait(process, cause, obstacle)
+        if not retiring.done():
+            self._overlapping.add(process)
+            await process.note_wait(None)
         return await self._launch(process.number)
 
     def _may_overlap(self, process: WorkerProcess) -> bool:
@@ -400,6 +404,16 @@ def _log_replacement(process: WorkerProcess, cause: Cause) -> None:
         log.warning("%s %s. Replacing it.", process, cause.words)
     else:
         log.info("%s %s. Recycling it.", process, cause.words)
+
+
+async def _report_wait(process: WorkerProcess, cause: Cause, obstacle: str) -> None:
+    if not process.exited.done() and await process.running_jobs():
+        words = (
+            f"{cause.words}, but must finish its jobs before it is replaced: {obstacle}. "
+            "Meanwhile, it takes no new jobs"
+        )
+        log.warning("%s %s.", process, words)
+        await process.note_wait(words, claims=False)
 
 
 def _count_replacement(cause: Cause) -> None:
