@@ -10,25 +10,29 @@ from contextlib import suppress
 from time import monotonic
 from typing import Final
 
+from awa.apps.supervisor.link import KILL_AFTER_S
 from awa.apps.worker.running.thread_calls import abandoned_calls
 from awa.core.interpreter.process import run_exit_handlers
 
 # A call that was abandoned more recently, such as by the shutdown itself, may still return.
 HUNG_AFTER_S: Final = 5.0
-# Time for the last messages, if the shutdown timeout has passed already.
+# Slow calls get the time between the shutdown timeout and the supervisor's kill, except its end.
+OVERTIME_S: Final = KILL_AFTER_S - 1.0
+# Time for the last messages, if that has passed already.
 EXIT_MIN_S: Final = 0.5
 
 
 def limit_exit(wait_s: float) -> None:
-    """End the process at its shutdown timeout, `wait_s`, if abandoned calls keep it alive.
+    """End the process if abandoned calls keep it alive. They may only be slow.
 
-    They may only be slow. The time that the shutdown has taken counts.
+    It ends after `wait_s`, or just before the supervisor would kill it.
     """
     if _pool_thread_hangs():
         until_s = min(
             (call.attempt.ledger.threads_until_s for call in abandoned_calls(0.0)), default=0.0
         )
-        timer = threading.Timer(max(min(wait_s, until_s - monotonic()), EXIT_MIN_S), _exit_if_hung)
+        left_s = until_s + OVERTIME_S - monotonic()
+        timer = threading.Timer(max(min(wait_s, left_s), EXIT_MIN_S), _exit_if_hung)
         timer.daemon = True
         timer.start()
 
