@@ -272,6 +272,13 @@ async def test_job_with_a_checkpoint_continues_after_each_shutdown(
     assert (await ended(client, job)).state == "completed"
 
 
+async def test_metadata_called_celery_does_not_make_a_job_start_over(client, conn, load, seen):
+    job = await load.options(metadata={"celery": "former-task-id"}).enqueue([1])
+    await deploy(client, seen)
+    await conn.execute(MAKE_OLD)
+    assert (await ended(client, job)).state == "completed"
+
+
 async def test_retry_of_a_job_that_has_continued_expires(client, conn, load, seen):
     job = await load.enqueue([1, "fail"])
     await deploy(client, seen)

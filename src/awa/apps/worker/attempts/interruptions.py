@@ -96,8 +96,11 @@ def _goes_first(attempt: Attempt) -> bool:
 
 def _continues(attempt: Attempt) -> bool:
     """Return whether the job goes on where it has stopped. A Celery task always starts over."""
-    metadata = attempt.metadata()
-    return (CHECKPOINT_KEY in metadata or AWAITS_KEY in metadata) and "celery" not in metadata
+    match attempt.metadata():
+        case {"celery": {"_call": _}}:
+            return False
+        case metadata:
+            return CHECKPOINT_KEY in metadata or AWAITS_KEY in metadata
 
 
 def _is_interrupted(attempt: Attempt, outcome: AttemptOutcome) -> bool:
