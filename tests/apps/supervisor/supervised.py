@@ -47,9 +47,9 @@ async def fill_pool(job):
 @client.task(dict, kind="delay_exit")
 def delay_exit(job):
     @atexit.register
-    def wait_for_go():
+    def linger():
         record("exiting")
-        while not os.path.exists("go"):
+        while not os.path.exists("exit"):
             time.sleep(0.01)
 
 @client.task(dict, kind="leak")

@@ -176,10 +176,10 @@ async def test_successor_starts_beside_a_long_job_once_an_old_process_has_exited
     supervisor = await run(policy, "--max-jobs-per-process=1", "--queue=a=10")
     await client.insert({}, kind="delay_exit", queue="a")
     await steps_reached("exiting")
-    await client.insert({}, kind="hang", queue="a")
-    await steps_reached("exiting", "hanging")
+    await client.insert({}, kind="wait", queue="a")
+    await steps_reached("exiting", "begun")
     await finding(client, "replacement_waits")
-    (tmp_path / "go").touch()
+    (tmp_path / "exit").touch()
     await pid_of_next_job(client, "a")
 
     async def is_ready() -> bool:
