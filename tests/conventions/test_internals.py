@@ -33,7 +33,7 @@ CHECKED = {
     "contrib/sentry.py": "sentry_sdk.serializer sentry_sdk.utils",
     "core/arguments/decorators.py": "__pydantic_decorators__",
     "core/arguments/schemas.py": "_use_prebuilt",
-    "core/db/jit.py": "_maybe_prepare_gen _pipeline _prepared _process_results",
+    "core/db/jit.py": "_maybe_prepare_gen _pipeline _process_results",
     "core/interpreter/bytecode.py": "co_code opmap opname",
     "core/interpreter/containers.py": "get_referents",
     "core/interpreter/cycles.py": "_is_gil_enabled get_referents getrefcount",

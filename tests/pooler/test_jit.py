@@ -83,21 +83,24 @@ async def test_pool_of_the_application_keeps_its_setting(database_url: str, auto
         assert await own_setting(conn) == "on"
 
 
-async def test_statement_runs_again_after_its_preparation_has_failed(database_url, conn) -> None:
+@pytest.mark.parametrize("threshold", [0, 1])
+async def test_statement_runs_again_after_its_preparation_has_failed(database_url, conn, threshold):
     await conn.execute("CREATE TABLE orders ()")
     statement = sql.SQL("SELECT count(*) FROM orders")
-    options = {"autocommit": True, "options": "-c lock_timeout=10", "prepare_threshold": 1}
+    options = {"autocommit": True, "options": "-c lock_timeout=10", "prepare_threshold": threshold}
     async with (
         AsyncConnectionPool(database_url, min_size=1, kwargs=options, open=False) as pool,
         awa.AsyncClient(pool) as client,
         client.connection() as own,
     ):
-        await run.rows_of(own, statement)
+        for _ in range(threshold):
+            await run.rows_of(own, statement)
         async with conn.transaction():
             await conn.execute("LOCK orders")
             with pytest.raises(awa.AwaError):
                 await run.rows_of(own, statement)
         for _ in range(3):
+            assert await own_setting(own)
             assert await run.rows_of(own, statement) == [{"count": 0}]
 
 

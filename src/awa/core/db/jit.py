@@ -45,6 +45,9 @@ IS_SUPPORTED: Final = (
     and hasattr(generators, "fetch_many")
     and psycopg.AsyncPipeline.is_supported()
 )
+# In a pipeline, these versions count a statement as prepared even if preparing it has failed.
+_DRIVER_VERSION: Final = tuple(map(int, re.findall(r"\d+", psycopg.__version__)))
+_KEEPS_FAILED_PREPARATIONS: Final = _DRIVER_VERSION < (3, 3, 11)
 
 # The connections whose session may have JIT on.
 connections: Final[WeakSet[psycopg.AsyncConnection[Any]]] = WeakSet()
@@ -79,9 +82,9 @@ class _WithoutJit:
 
     connection: psycopg.AsyncConnection[Any]
 
-    def _maybe_prepare_gen(self, *args: Any, **options: Any) -> Generator[Any, Any, None]:
+    def _maybe_prepare_gen(self, query: Any, **options: Any) -> Generator[Any, Any, None]:
         conn = self.connection
-        steps = super()._maybe_prepare_gen(*args, **options)  # type: ignore[misc]
+        steps = super()._maybe_prepare_gen(query, **options)  # type: ignore[misc]
         if conn._pipeline is not None:  # the application's
             yield from steps
             return
@@ -96,9 +99,8 @@ class _WithoutJit:
                 pipeline._process_results(queued, [result])
         for result in results:
             if result.status == ExecStatus.FATAL_ERROR:
-                # Up to 3.3.10, psycopg counts a statement as prepared even if preparing has failed.
-                if len(pipeline.command_queue) > 1:
-                    conn._prepared.clear()
+                if _KEEPS_FAILED_PREPARATIONS and len(pipeline.command_queue) > 1:
+                    conn._prepared._names.pop(conn._prepared.key(query), None)
                 raise error_from_result(result, encoding=conn.info.encoding)
 
 
