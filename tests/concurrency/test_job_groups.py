@@ -99,7 +99,16 @@ async def test_jobs_with_equal_values_are_evaluated_once(stage: Stage, name: str
     await add_varied_jobs(actor)
     for action, spec, search in RULES[name]:
         await create(actor, action, spec, **search)
-    assert await evaluations(actor) <= 2 * (len(ARGS) + len(METADATA))
+    # Arguments with an escape are evaluated one by one if they lack the value.
+    escaped = sum("\\u" in args for args in ARGS)
+    assert await evaluations(actor) <= 2 * (len(ARGS) + len(METADATA) + escaped * COPIES)
+
+
+async def test_arguments_that_jsonb_cannot_hold_keep_their_own_value(stage: Stage) -> None:
+    actor = await stage.actor()
+    await add(actor, [rf'{{"tenant": {n}, "a": "\u00e9", "b": 1e999999}}' for n in (8, 7)], {})
+    await create(actor, "hold", args_in=among("tenant", "7"))
+    assert await evaluations(actor) == 2
 
 
 @pytest.mark.parametrize(

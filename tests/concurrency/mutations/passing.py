@@ -203,7 +203,7 @@ MUTATIONS = (
     ),
     Mutation(
         "large arguments aren't grouped",
-        (Rewrite(GROUPS, "'at ' || p_seq::text", "(p_args #> p_path)::text"),),
+        (Rewrite(GROUPS, "THEN 'at ' || p_seq::text", "THEN (p_args #> p_path)::text"),),
         groups.test_large_arguments_are_evaluated_for_each_job,
     ),
     Mutation(

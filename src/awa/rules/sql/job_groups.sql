@@ -39,10 +39,9 @@ BEGIN
          WHERE rule.id = ANY (ARRAY(SELECT enforced.id FROM awa.enforced_rules enforced))
            AND (p_queue = ANY (rule.queues)) IS NOT FALSE
     ), reads AS (
-        SELECT DISTINCT name, kind #>> '{}' AS kind
-          FROM rules CROSS JOIN awa.values_read(rules.whole) name
-          LEFT JOIN jsonb_path_query(coalesce(rules.filter -> 'kind', rules.filter -> 'kinds'),
-                                     '$[*]') kind ON true
+        SELECT DISTINCT name, selected.kind
+          FROM rules, awa.values_read(rules.whole) name, awa.rule_filter(rules.filter) parsed,
+               unnest(coalesce(parsed.kinds, ARRAY[parsed.kind])) selected(kind)
     )
     SELECT * INTO holds, hold_ends, tells_apart, value_names, value_kinds
       FROM (SELECT array_agg(id), array_agg(guards_up_to + 1 ORDER BY guards_up_to)
@@ -59,7 +58,7 @@ LANGUAGE sql STABLE
                 THEN 'at ' || p_seq::text
                 -- The operator fails for some escapes, wherever they are.
                 WHEN strpos(p_args::text, E'\\u') > 0
-                THEN (awa.readable_args(p_args) #> p_path)::text
+                THEN coalesce((awa.readable_args(p_args) #> p_path)::text, 'at ' || p_seq::text)
                 ELSE (p_args #> p_path)::text END;
 
 -- Returns whether a rule may spare a job although it matches: a cancel rule spares a compensation,
