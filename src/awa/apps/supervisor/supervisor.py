@@ -279,9 +279,9 @@ class Supervisor:
     async def _replace_after_retiring(
         self, process: WorkerProcess, older: Sequence[WorkerProcess], cause: Cause, obstacle: str
     ) -> WorkerProcess:
-        """Let a process finish its jobs. Start its successor when it ends, or when there is room.
+        """Let a process finish its jobs. Start its successor when it has ended.
 
-        An older process that has no jobs left, but is still exiting, makes room at any moment.
+        If the cause itself has no obstacle, it is enough that an older process exits.
         """
         _count_replacement(cause)
         retiring = self._spawn(self._retire(process))
