@@ -233,3 +233,12 @@ async def test_console_creates_a_limit_and_explains_why_a_job_waits(console, wor
     await console.send(page, "/end", spread="10m")
     assert await world.claim_ids() == [job]
     await console.get(f"/rules/{rule}")
+
+
+@pytest.mark.parametrize(
+    ("search", "compares_types"), [("arg:tenant=7", False), ({"args_match": "$.n > 1"}, True)]
+)
+async def test_only_a_predicate_warns_about_types(client, search, compares_types):
+    warnings = (await client.preview_rule("hold", {}, search))["warnings"]
+    (warning,) = [text for text in warnings if "very large" in text]
+    assert ("text instead of a number" in warning) == compares_types

@@ -151,9 +151,11 @@ class Rule:
         if self.filter.reads_args:
             fate = "held" if isinstance(self.spec, Hold) else "left alone"
             large = "" if self.filter.large_args else "are very large or "
+            problem = "can't be read"
+            if self.filter.args_match is not None:
+                problem = "can't be compared with the filter, such as text instead of a number,"
             warnings.append(
-                f"Jobs whose arguments {large}can't be compared with the filter, such as text "
-                f"instead of a number, are {fate}. The rule lists them."
+                f"Jobs whose arguments {large}{problem} are {fate}. The rule lists them."
             )
         return warnings
 
