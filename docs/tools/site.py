@@ -20,6 +20,8 @@ PAGES = BUILD / "pages"
 LOGO = ROOT / "src/awa/toolkit/console/static/awa.svg"
 ENTRY = re.compile(r"^- \[([^\]]+)\]\(([^)]+)\)", re.M)
 DIRECTIVE = re.compile(r"^<!-- run: .* -->\n", re.M)
+API_LINK = re.compile(r"\bapi/(\w+\.md)#(\w+)")
+API_ENTRY = re.compile(r"^::: (\S+)(?:\n +options: (.*))?", re.M)
 DOCSTRINGS = {
     # "Args" also lists the keys of `**options`. tests/docs/test_docstrings.py checks the names.
     "docstring_options": {
@@ -106,6 +108,19 @@ def copy_pages() -> None:
         shutil.copy(path, folder)
     for page in PAGES.rglob("*.md"):
         page.write_text(DIRECTIVE.sub("", renewed(page.read_text(), full=True)))
+    for page in PAGES.rglob("*.md"):
+        page.write_text(API_LINK.sub(site_link, page.read_text()))
+
+
+def site_link(link: re.Match[str]) -> str:
+    """Return a link to a name on an API page. On the site, its anchor is the name's full path."""
+    page, anchor = link.groups()
+    for path, options in API_ENTRY.findall((PAGES / "docs/reference/api" / page).read_text()):
+        members = json.loads(options or "{}").get("members") or ()
+        for name in path, *(f"{path}.{member}" for member in members):
+            if name.rpartition(".")[2].lower() == anchor:
+                return f"api/{page}#{name}"
+    return link[0]
 
 
 def main() -> int:
