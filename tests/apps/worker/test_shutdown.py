@@ -273,3 +273,23 @@ async def test_worker_that_is_stopped_while_it_registers_is_not_listed_as_alive(
         await client.start()
     async with client.transaction() as tx:
         assert await tx.fetch_one("SELECT state FROM awa.runtimes") == {"state": "stopped"}
+
+
+async def test_heartbeat_after_unregistering_does_not_register_the_worker_again(
+    client: awa.AsyncClient, conn, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    unregister = Worker._unregister
+
+    async def unregister_and_beat(worker: Worker, *args: Any) -> None:
+        await unregister(worker, *args)
+        await worker.heartbeat.beat()
+
+    monkeypatch.setattr(Worker, "_unregister", unregister_and_beat)
+
+    @client.task(Work)
+    async def handle(job: awa.Job[Work]) -> None: ...
+
+    await client.start([("default", 1)], roles=["worker"])
+    await client.shutdown()
+    states = await conn.execute("SELECT state FROM awa.runtimes")
+    assert await states.fetchall() == [("stopped",)]

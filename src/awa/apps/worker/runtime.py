@@ -145,6 +145,7 @@ class Worker:
         self._calling_hooks: list[asyncio.Task[None]] = []
         self._relaying: list[asyncio.Task[None]] = []
         self._hurry = asyncio.Event()
+        self._is_leaving = False
 
     @property
     def runtime_id(self) -> UUID:
@@ -255,6 +256,7 @@ class Worker:
             await end_tasks(self._calling_hooks, self.end_s - FINAL_REPORT_S / 2 - monotonic())
         await self.heartbeat.close((self.end_s - monotonic()) / 2)
         self.watchdog.stop()
+        self._is_leaving = True  # a heartbeat on its way will find the runtime ended
         await self._unregister(self.runtime_id, self.end_s - monotonic())
         self.ledger.leave_page()
         await end_tasks(self._relaying, min(self.end_s - monotonic(), UNWIND_S))
@@ -288,7 +290,7 @@ class Worker:
 
     async def declared_dead(self, ledger: WorkerLedger) -> None:
         """Drop all attempts, which now belong to others, and register under a new id."""
-        if ledger.dead:
+        if ledger.dead or self._is_leaving:
             return
         dropped = drop(ledger.declare_dead(), StopReason.LOST, self.settings.cancel_grace_s)
         retry = Retry("registering again")
