@@ -5,6 +5,7 @@ import json
 import pytest
 
 from awa.batch.submitting.submit import submit
+from awa.core.db.errors import mapped_errors
 from tests.concurrency.stage import Actor, Stage
 from tests.rules.kit import create, held
 
@@ -81,9 +82,9 @@ async def add_varied_jobs(actor: Actor) -> None:
 
 async def evaluations(actor: Actor) -> int:
     """Check that groups change no job's holders, and return the number of groups."""
-    exact, grouped = [
-        await (await actor.conn.execute(PAGE, [is_exact])).fetchall() for is_exact in (True, False)
-    ]
+    with mapped_errors():
+        exact = await (await actor.conn.execute(PAGE, [True])).fetchall()
+        grouped = await (await actor.conn.execute(PAGE, [False])).fetchall()
 
     def holders(rows):
         return {(seq, rule, key) for _, seqs, rule, key in rows for seq in seqs}
