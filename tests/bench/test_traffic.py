@@ -1,12 +1,15 @@
-"""A late job of another queue doesn't discard the rounds of ordinary traffic."""
+"""The benchmark of ordinary traffic survives another queue's late job, and counts Awa's claims."""
 
+import re
 from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
 
+from awa.core.db import catalog
 from bench.peers import AWA, PROCRASTINATE
 from bench.rows import traffic
+from bench.statements import statement
 
 LATE = traffic.LateJobs("579 of 580 jobs have run")
 
@@ -28,3 +31,8 @@ def test_other_queue_is_measured_again_and_the_output_says_so(monkeypatch):
 def test_late_job_fails_the_row_for_awa_or_the_second_time(monkeypatch, system, times):
     with pytest.raises(traffic.LateJobs):
         measure(monkeypatch, system, *[LATE] * times, {"cpu": 1})
+
+
+def test_count_of_claims_recognises_the_statement_of_a_worker():
+    (pattern,) = re.findall(r"query ~ '(.+)'", statement("claims"))
+    assert re.search(pattern, catalog.text("engine/claim"))
