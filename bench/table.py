@@ -125,7 +125,8 @@ def amount(figure: Figure | None) -> str:
     """Return a value with its unit, and the range of the rounds."""
     if figure is None:
         return ""
-    return f"{_number(figure.value)} {figure.unit}{_range(figure.samples, _number)}"
+    unit = "job" if (figure.value, figure.unit) == (1, "jobs") else figure.unit
+    return f"{_number(figure.value)} {unit}{_range(figure.samples, _number)}"
 
 
 def reference(result: LineResult) -> str:
