@@ -77,7 +77,7 @@ class Watchdog:
         self._threads = AbandonedThreads()
         self.abandoned: Abandoned = Abandoned()
         """The latest state of the threads that outlive their attempts."""
-        self.is_retiring = False
+        self.is_retiring: bool = False
         """The supervisor has stopped this worker's claims."""
         self._replacement_waits: str | None = None
 
