@@ -239,3 +239,17 @@ async def test_connection_of_a_draft_is_ignored_with_a_warning(client, caplog, p
         await client.cancel_by_unique_key(draft, connection=tx if passes_it else None)
         assert (await client.get_job(job)).state == ("available" if passes_it else "cancelled")
     assert ("connection=conn" in caplog.text) != passes_it
+
+
+async def test_locked_older_job_doesnt_keep_the_holder_from_being_cancelled(
+    client, conn, shop, monkeypatch
+):
+    monkeypatch.setattr("awa.jobs.change.LOCKED_TIMEOUT_S", 0.05)
+    newer = await client.insert({"order": 1}, kind="work", unique_opts={})
+    async with conn.transaction():
+        await conn.execute("SELECT FROM awa.finished_jobs FOR UPDATE")
+        cancelled = await client.cancel_by_unique_key({"order": 1}, kind="work")
+        assert (cancelled.id, cancelled.state) == (newer.id, "cancelled")
+        # NotFound would tell the program that no job with this key can start.
+        with pytest.raises(awa.Conflict, match=f"job {shop.unpaid} has been locked"):
+            await client.cancel_by_unique_key({"order": 2}, kind="work")

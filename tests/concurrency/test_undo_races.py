@@ -338,3 +338,24 @@ async def test_cancellation_waits_for_the_undo_that_is_restoring_its_job(
             await eventually(lambda: waits.is_set() or cancelling.done())
         restored.set()
         assert (await cancelling).id == job
+
+
+async def test_holder_keeps_its_key_until_the_undo_has_passed_an_older_job(
+    stage: Stage, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    waits, passed = asyncio.Event(), asyncio.Event()
+
+    async def until_passed(*_: object) -> None:
+        waits.set()
+        await passed.wait()
+
+    monkeypatch.setattr(change, "wait_for_lock", until_passed)
+    async with leading(stage) as leader, awa.AsyncClient(stage.url) as client:
+        older, _ = await cancelled_reminder(leader, client)
+        holder = await client.insert({}, kind="remind", unique_opts={"key": "order"})
+        async with leader.in_a_chunk(AFTER_ENDED):
+            cancelling = asyncio.create_task(client.cancel_by_unique_key(key="order"))
+            await eventually(lambda: waits.is_set() or cancelling.done())
+        passed.set()
+        assert (await cancelling).id == holder.id
+        assert (await client.get_job(older)).state == "cancelled"

@@ -460,9 +460,15 @@ async def cancel_by_unique_key(
     while True:
         async with naming_missing_role(conn, "cancel jobs"):
             job_id, cancelled = await unique.holder_and_cancelled(conn, key)
-            if cancelled and (changing := await engine.cancel_again(conn, cancelled)):
+            changing = await engine.cancel_again(conn, cancelled) if cancelled else []
+        if changing:
+            try:
                 await wait_for_lock(conn, changing[0], began_s)
                 continue
+            except Conflict:
+                # An older job that stays locked must not leave the holder to run.
+                if job_id is None:
+                    raise
         if job_id is None:
             hint = "pass the same arguments, queue and unique options as in the insert"
             if cancelled:

@@ -129,7 +129,8 @@ class ChangingMethods(ClientBase):
             ValidationError: If nothing identifies the job, or both `key` and `unique_opts` are
                 given.
             NotFound: If no job holds the key.
-            Conflict: If the job that holds the key has already ended.
+            Conflict: If the job that holds the key has already ended, or if no job holds it and
+                another transaction keeps changing a cancelled job with this key.
         """
         options: JobOptions = {
             "kind": kind,
