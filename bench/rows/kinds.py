@@ -17,7 +17,7 @@ from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from itertools import product
 from typing import Any
-from uuid import uuid4
+from uuid import UUID, uuid4
 
 import psycopg
 
@@ -46,6 +46,8 @@ SEQUENCE_JOBS = 100_000
 LEAST_JOBS = 20
 STATISTICS = ("stale", "fresh")
 LEASE_S = 3_600
+PAUSE_POLL_S = 0.005
+PAUSE_TIMEOUT_S = 60
 OUTCOMES = {
     "completed": "completed",
     "retryable": "retried",
@@ -246,6 +248,18 @@ async def _leading(url: str) -> AsyncIterator[Operate]:
         runner = Runner(pool, leases.LeaseGuard(holder, lease.fence), Settings())
         await runner.step()
 
+        async def run_to_end(operation_id: UUID) -> tuple[dict[str, Any], float]:
+            """Return the operation and when it ended. An erasure pauses before its last phase."""
+            deadline_s = time.monotonic() + PAUSE_TIMEOUT_S
+            while True:
+                while await runner.guarded_step(stop):
+                    deadline_s = time.monotonic() + PAUSE_TIMEOUT_S
+                idle_s = time.monotonic()
+                operation = await read.get(conn, operation_id)
+                if operation["state"] != "running" or idle_s > deadline_s:
+                    return operation, idle_s
+                await asyncio.sleep(PAUSE_POLL_S)
+
         async def operate(steps: Sequence[Cell], queue: str, jobs: int) -> list[float]:
             took: list[float] = []
             ended: dict[str, Any] = {}
@@ -255,10 +269,8 @@ async def _leading(url: str) -> AsyncIterator[Operate]:
                     submitted = await undo(conn, ended["id"])
                 else:
                     submitted = await submit(conn, step.kind, {"queue": queue}, step.spec)
-                while await runner.guarded_step(stop):
-                    pass
-                took.append(1000 * (time.monotonic() - began))
-                ended = await read.get(conn, submitted["id"])
+                ended, ended_s = await run_to_end(submitted["id"])
+                took.append(1000 * (ended_s - began))
                 if (ended["state"], ended["processed"]) != ("completed", jobs - step.kept_jobs):
                     raise BenchError(f"{step.names[0]} ended so: {ended}")
             return took
