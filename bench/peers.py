@@ -75,10 +75,12 @@ class System:
 
     def or_stand_in(self) -> "System":
         """Return Awa's program under the name of this system, for tests without the other
-        packages.
+        packages. Awa's own programs need none, and stay as they are.
         """
+        if not os.environ.get(STAND_INS) or self.name == AWA.name:
+            return self
         runner = self.runner if self.runner in (TRAFFIC_RUNNER, SEQUENTIAL_RUNNER) else AWA.runner
-        return replace(AWA, name=self.name, runner=runner) if os.environ.get(STAND_INS) else self
+        return replace(AWA, name=self.name, runner=runner)
 
 
 AWA = System("awa", "awa_runner")

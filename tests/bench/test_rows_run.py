@@ -14,9 +14,12 @@ pytestmark = pytest.mark.long
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize(
-    "rows", [["drain", "dead-rows", "cancel"], pytest.param(list(ROWS), marks=pytest.mark.soak)]
+    "rows",
+    [
+        pytest.param(["drain", "dead-rows", "cancel"], marks=pytest.mark.timeout(900)),
+        pytest.param(list(ROWS), marks=pytest.mark.soak),
+    ],
 )
 def test_every_measurement_returns_a_number_for_each_of_its_budgets(
     monkeypatch: pytest.MonkeyPatch, rows: list[str]
