@@ -20,7 +20,7 @@ from awa.rules.defining.actions import ACTIONS
 from awa.testing.running import attempted
 from awa.workflows.maintenance_tasks import do_chores
 from awa.workflows.service import advance_unread
-from tests.batch.kit import rows, run_to_end
+from tests.batch.kit import LATER, rows, run_to_end
 from tests.concurrency.features import debouncing, promises
 from tests.concurrency.features.scene import (
     ENDED,
@@ -34,6 +34,7 @@ from tests.concurrency.features.scene import (
 from tests.rules import kit as rules
 
 RATE = 4
+UNHINDERED_MAX_STEPS = 50
 SETTLE_MAX_ROUNDS = 50
 # Values for the fields of specs, by their names. Other required fields get their examples.
 SPEC_VALUES = {
@@ -81,6 +82,7 @@ class Episode:
     def __init__(self, stage, random, tasks=None):
         self.stage, self.random = stage, random
         self.client, self.conn = stage.client, stage.world.conn
+        self.leader_settings = self.client.settings
         self.memory = Memory()
         self.attempts: list[Attempt] = []
         self.story: list[str] = []
@@ -203,7 +205,7 @@ class Episode:
 
     async def _lead(self):
         """Do the leader's work for workflows and rules."""
-        while await do_chores(self.conn, settings=self.client.settings):
+        while await do_chores(self.conn, settings=self.leader_settings):
             pass
         await advance_unread(self.conn)
         await self.memory.look(self.conn)
@@ -261,7 +263,7 @@ class Episode:
         memory = self.memory
         memory.cancelled.clear()  # this request is later than all of those cancellations
         await self._before_chunks(operation)
-        await run_to_end(self.stage.runner)
+        await self._run_operation()
         items = await rows(self.conn, ITEMS, operation.id)
         self.story.append(f"  as {operation.id}: {[tuple(item.values()) for item in items]}")
         assert not [item for item in items if item["state"] == "pending"], "it hasn't ended"
@@ -274,6 +276,16 @@ class Episode:
         if operation.changes and KINDS[operation.kind].undoable:
             memory.undoable.append(operation)
         return before, items
+
+    async def _run_operation(self):
+        for _ in range(UNHINDERED_MAX_STEPS):
+            if not await self.stage.runner.step(now=datetime.now(UTC) + LATER):
+                return
+        # An operation that restarts a child waits while the child's workflow is running.
+        for attempt in list(self.attempts):
+            if self.memory.jobs[attempt.row.job_id].kind == "flow":
+                await self._run(attempt, "complete")
+        await run_to_end(self.stage.runner)
 
     async def _before_chunks(self, operation):
         """Act between the submission of an operation and its changes."""
@@ -363,6 +375,8 @@ class Episode:
         if self.has_rate:
             await self.client.set_queue_limits(QUEUES[0], rate_limit=None)
             self.has_rate = False
+        # A workflow waits for its cancelled child for as long as an undo may restore it.
+        self.leader_settings = awa.Settings(workflow_undo_minutes=0)
         for _ in range(SETTLE_MAX_ROUNDS):
             await self.conn.execute(BECOME_DUE)
             # An undo that ends the delay of a sequential job leaves its admission to the leader.

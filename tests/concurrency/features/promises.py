@@ -99,7 +99,8 @@ def check_undo(undone: Operation, undo: Operation, refused, before, memory: Memo
                 undo.changes[id_] = replace(undo.changes[id_], left_version=change.version)
         elif job is not None and id_ not in refused and change.before.state != "running":
             is_unchanged = memory.versions[id_] == change.left_version
-            assert not is_unchanged or job.is_related, f"an unchanged job isn't restored: {job}"
+            may_stay = job.is_related or (job.is_early and job.run_at != change.before.run_at)
+            assert not is_unchanged or may_stay, f"an unchanged job isn't restored: {job}"
 
 
 def _check_restored(change, job: Seen, memory: Memory):

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from itertools import count
 from typing import Any
 
@@ -64,6 +65,11 @@ class Seen:
     def is_related(self):
         """True if the leader may change the job because of a relative."""
         return self.kind == "flow" or self.parent is not None
+
+    @property
+    def is_early(self):
+        """True if the model made the job ready early. To an undo, its `run_at` then looks new."""
+        return self.state == "available" and self.run_at > datetime.now(UTC)
 
     @property
     def is_expired(self):
