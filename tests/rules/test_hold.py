@@ -1,9 +1,10 @@
 """A hold keeps matching jobs from starting, and loses nothing."""
 
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from awa.batch.undoing.undo import preview_undo
 from awa.core.errors import UniqueConflict
 from awa.rules import maintenance_tasks, service
 from tests.batch import kit as batch
@@ -204,11 +205,49 @@ async def test_operation_can_be_undone_after_its_jobs_were_held(world, pool):
     assert sorted(await take_ids(world)) == jobs
 
 
-async def test_undo_of_a_retry_skips_a_held_job_that_was_retried_again(world, pool):
-    again, _ = jobs = await world.enqueue(2)
+@pytest.mark.parametrize(
+    ("kind", "spec"), [("retry", {"spread_seconds": 600}), ("reschedule", {"shift_seconds": 600})]
+)
+async def test_undo_restores_jobs_that_became_due_and_were_then_held(world, pool, kind, spec):
+    jobs = await world.enqueue(4)
+    if kind == "retry":
+        await world.cancel(jobs)
+    before = await batch.pictures(world.conn)
+    runner = await batch.new_runner(world.conn, pool)
+    operation = await batch.operate(world.conn, runner, kind, spec, {"kind": "k"})
+    await world.promote(datetime.now(UTC) + timedelta(hours=1))
+    await create(world, "hold", kind="k")
+    await serve(world)
+    assert await held(world) == jobs
+    assert (await preview_undo(world.conn, operation["id"]))["total_matched"] == 4
+    assert (await batch.undone(world.conn, runner, operation))["processed"] == 4
+    await serve(world)
+    assert await batch.pictures(world.conn) == before
+    await world.audit()
+
+
+async def test_undo_skips_a_job_that_became_due_and_ran_before_it_was_held(world, pool):
+    later = datetime.now(UTC) + timedelta(hours=1)
+    jobs = await world.enqueue(run_at=later)
+    runner = await batch.new_runner(world.conn, pool)
+    moved = await batch.operate(world.conn, runner, "move_queue", {"queue": "x"}, {"kind": "k"})
+    await world.promote(later)
+    await world.finish(await world.claim(queue="x"), "retried")
+    await world.promote(later)
+    await create(world, "hold", kind="k")
+    await serve(world)
+    assert await held(world) == jobs
+    undo = await batch.undone(world.conn, runner, moved)
+    assert undo["totals"] == {"skipped": {"changed_since": 1}}
+
+
+@pytest.mark.parametrize("spec", [{}, {"spread_seconds": 600}])
+async def test_undo_of_a_retry_skips_a_held_job_that_was_retried_again(world, pool, spec):
+    _, again = jobs = await world.enqueue(2)
     await world.cancel(jobs)
     runner = await batch.new_runner(world.conn, pool)
-    retry = await batch.operate(world.conn, runner, "retry", {}, {"kind": "k"})
+    retry = await batch.operate(world.conn, runner, "retry", spec, {"kind": "k"})
+    await world.promote(datetime.now(UTC) + timedelta(hours=1))
     rule = await create(world, "hold", kind="k")
     await serve(world)
     await world.cancel([again])

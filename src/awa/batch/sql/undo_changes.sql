@@ -314,6 +314,11 @@ LANGUAGE sql STABLE BEGIN ATOMIC
                      AND EXISTS (SELECT FROM awa.rule_jobs h
                                   WHERE h.job_id = p_id AND h.held_from @> p_seq
                                     AND h.attempt = p_now_attempt) THEN NULL
+                -- The job was left deferred and has entered its lane, out of which a rule held it.
+                WHEN p_now_state = 'available' AND p_seq IS NULL AND k.why IS NULL
+                     AND EXISTS (SELECT FROM awa.rule_jobs h
+                                  WHERE h.job_id = p_id AND h.held_from <> '{}' AND h.at > p_at
+                                    AND h.attempt = p_now_attempt) THEN NULL
                 WHEN NOT EXISTS (SELECT FROM awa.earlier_places(p_operation, p_id, p_at, p_now_seq,
                                                                 p_now_attempt, p_deferred_at) e
                                   WHERE awa.is_same_place(p_seq, p_attempt, p_at, e.seq,
