@@ -14,10 +14,12 @@ from awa.cron import service as cron
 from awa.cron.schedule import make_schedule
 from awa.monitoring.diagnosing import schedule_findings
 from awa.testing import drain
-from tests.batch.kit import value
+from tests.batch.kit import rows, value
 from tests.cron.kit import START, created_at, declare, enqueued, hours
 
 JOB = awa.Draft({"customer": 42}, kind="report")
+TICKS_WITH_JOBS = """SELECT t.name, t.state, j.state AS job FROM awa.cron_ticks t
+    JOIN awa.jobs j ON j.id = t.job_id WHERE t.tick = %s ORDER BY t.name"""
 TWO_YEARS_BEHIND = """UPDATE awa.cron_jobs SET next_fire_at =
     timezone('UTC', date_trunc('year', timezone('UTC', now())) - interval '1 year')"""
 
@@ -165,6 +167,24 @@ async def test_broken_and_locked_schedules_delay_no_other(client, conn):
     assert "4 schedules" in finding.title
     repaired = await store(conn, "a")
     assert (repaired["last_error"], len(repaired["next_fires"])) == (None, cron.NEXT_FIRES)
+
+
+async def test_running_job_that_cannot_be_replaced_costs_no_other_schedule_its_tick(world):
+    conn, replaces = world.conn, {"on_conflict": "replace"}
+    await store(conn, "busy", unique_opts=replaces | {"key": "busy"})
+    await created_at(conn)
+    await cron.fire_due(conn, START)
+    assert len(await world.claim()) == 1
+    await store(conn, "a-plain")
+    await store(conn, "replaces", unique_opts=replaces | {"key": "other"})
+    await created_at(conn, *hours(1))
+    await cron.fire_due(conn, *hours(1))
+    ticks = await rows(conn, TICKS_WITH_JOBS, *hours(1))
+    assert [tuple(tick.values()) for tick in ticks] == [
+        ("a-plain", "enqueued", "available"),
+        ("busy", "skipped", "running"),
+        ("replaces", "enqueued", "available"),
+    ]
 
 
 async def test_each_tick_has_one_job_with_two_leaders_and_a_rollback(conn, connect):

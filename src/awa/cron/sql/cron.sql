@@ -85,6 +85,32 @@ RETURNS jsonb LANGUAGE sql STABLE
         'metadata', coalesce(p_options -> 'metadata', '{}') || jsonb_build_object(
             '_awa_cron', jsonb_build_object('name', p_name, 'tick', p_tick)));
 
+-- Enqueues jobs as awa.enqueue_many does, but a job that conflicts doesn't keep the others out.
+-- moves: nothing -> available
+-- index: the indexes of awa.enqueue_many
+-- bound: the given rows. Each round answers for all of them, or else for their conflicts.
+CREATE OR REPLACE FUNCTION awa.enqueue_past_conflicts(p_args json[], p_options jsonb[])
+RETURNS TABLE (ord int, job_id bigint, outcome text)
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    answered int[] := '{}';
+BEGIN
+    WHILE cardinality(answered) < cardinality(p_args) LOOP
+        FOR ord, job_id, outcome IN
+            SELECT rest.places[enqueued.ord], enqueued.job_id, enqueued.outcome
+              FROM (SELECT array_agg(job.place ORDER BY job.place) AS places,
+                           array_agg(job.args ORDER BY job.place) AS args,
+                           jsonb_agg(job.options ORDER BY job.place) AS options
+                      FROM unnest(p_args, p_options) WITH ORDINALITY job(args, options, place)
+                     WHERE job.place <> ALL (answered)) rest,
+                   awa.enqueue_many(rest.args, rest.options) enqueued
+        LOOP
+            answered := answered || ord;
+            RETURN NEXT;
+        END LOOP;
+    END LOOP;
+END $$;
+
 -- Enqueues and records ticks of schedules that the caller has locked, and advances the schedules.
 -- Returns the job ids.
 -- moves: nothing -> available
@@ -98,7 +124,7 @@ DECLARE
 BEGIN
     WITH due AS MATERIALIZED (
         SELECT row_number() OVER (ORDER BY u.place) AS ord, u.name, u.tick, c.args,
-               -- A rejected duplicate would keep out the jobs of the other ticks.
+               -- Unlike a rejected duplicate, an ignored one always gets the id of its holder.
                CASE WHEN jsonb_typeof(c.options -> 'unique_opts') = 'object'
                      AND coalesce(c.options #>> '{unique_opts,on_conflict}', 'reject') = 'reject'
                     THEN jsonb_set(c.options, '{unique_opts,on_conflict}', '"ignore"')
@@ -112,9 +138,9 @@ BEGIN
                e.outcome IN ('inserted', 'replaced') AS has_job
           FROM (SELECT array_agg(d.name ORDER BY d.ord), array_agg(d.tick ORDER BY d.ord),
                        array_agg(d.args ORDER BY d.ord),
-                       jsonb_agg(awa.tick_options(d.options, d.name, d.tick) ORDER BY d.ord)
+                       array_agg(awa.tick_options(d.options, d.name, d.tick) ORDER BY d.ord)
                   FROM due d HAVING count(*) > 0) a(names, ticks, args, options),
-               awa.enqueue_many(a.args, a.options) e
+               awa.enqueue_past_conflicts(a.args, a.options) e
     ), recorded AS (
         INSERT INTO awa.cron_ticks (name, tick, state, job_id, check_at)
         SELECT e.name, e.tick, CASE WHEN e.has_job THEN 'enqueued' ELSE 'skipped' END, e.job_id,
