@@ -31,13 +31,14 @@ RELEASES = (
     "1771e7604c9d33f31e97c6ac6fc7cb24893ca5c1",  # 0.11.0
     "57219c48f7a0b1e089c8082a69d9f1f268628138",  # 1.0.0
     "08b2a3b8c930ecebea583de03f0fefb6b163bffc",  # 1.1.0
+    "509b420fb5695b6386949db77632fab2557a2544",  # 1.2.0
 )
 # The release whose programs must work beside this version.
 OLDER_COMMIT = RELEASES[-1]
 # The releases since 1.0.0, whose programs work in every later release.
 STABLE = RELEASES[15:]
 # The releases that began a format of the data.
-FORMATS = tuple(RELEASES[number] for number in (0, 1, 3, 5, 9, 10, 11, 12, 13, 14, 15, 16))
+FORMATS = tuple(RELEASES[number] for number in (0, 1, 3, 5, 9, 10, 11, 12, 13, 14, 15, 16, 17))
 WITH_WORKFLOWS = RELEASES[3:]
 # The last release without the history of statistics.
 BEFORE_HISTORY = RELEASES[12]

@@ -202,7 +202,6 @@ END $$;
 -- params: the operation; its jobs; their numbers by queue and state; a reason to request an approval
 --         anyway, which another database of a fleet has given; the descendants of its workflows
 -- The count needn't be trusted. If it is too low, the operation fails at its limit.
-DROP FUNCTION IF EXISTS awa.note_preview(uuid, bigint, jsonb, text);
 CREATE OR REPLACE FUNCTION awa.note_preview(p_id uuid, p_jobs bigint, p_breakdown jsonb, p_why text,
                                             p_descendants bigint DEFAULT 0) RETURNS void
 LANGUAGE plpgsql VOLATILE SECURITY DEFINER AS $$

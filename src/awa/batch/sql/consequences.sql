@@ -36,7 +36,6 @@ LANGUAGE sql STABLE
 -- Returns a row for each worker of a queue, with the kinds that it knows (null: not reported).
 -- bound: the live runtimes
 -- A worker that doesn't name the queue serves all queues, but only for its kinds.
-DROP FUNCTION IF EXISTS awa.queue_workers(text);
 CREATE OR REPLACE FUNCTION awa.queue_workers(p_queue text)
 RETURNS TABLE (kinds text[], is_named boolean)
 LANGUAGE sql STABLE AS $$

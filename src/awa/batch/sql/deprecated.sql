@@ -28,9 +28,6 @@ LANGUAGE sql STABLE
     RETURN awa.edit_undo_skip_reason(p_before, p_attempt, NULL, NULL, p_args, NULL, p_now_attempt,
                                      NULL);
 
--- These have other names today, and only other functions called them.
-DROP FUNCTION IF EXISTS awa.since_left, awa.why_not_as_left;
-
 -- For the dedupe of 0.4.0.
 CREATE OR REPLACE FUNCTION awa.is_replaceable(p_id bigint, p_metadata jsonb,
                                               p_created_at timestamptz, p_run_at timestamptz)
@@ -98,7 +95,6 @@ CREATE OR REPLACE TRIGGER enforce_trial BEFORE UPDATE OF processed ON awa.batch_
     FOR EACH ROW WHEN (new.trial ->> 'state' NOT IN ('passed', 'overridden')
                        AND new.processed > (new.trial ->> 'jobs')::int)
     EXECUTE FUNCTION awa.refuse_older_leader('run a trial');
-DROP FUNCTION IF EXISTS awa.refuse_skipped_trial();
 
 -- Returns whether an operation has listed a job that wasn't confirmed.
 -- index: batch_operation_items and confirmed_jobs primary keys

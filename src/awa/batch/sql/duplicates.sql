@@ -23,7 +23,6 @@ END $$;
 -- Returns the value by which a job is compared, or null if it has none.
 -- params: `per`: kind, args, tag:NAME, arg:PATH, context:PATH or meta:PATH, where the last two read
 --         no key with a dot after the prefix _awa_nested:; the job's columns
-DROP FUNCTION IF EXISTS awa.compared_value(text, text[], json);
 CREATE OR REPLACE FUNCTION awa.compared_value(p_per text, p_tags text[], p_args json,
                                               p_metadata jsonb DEFAULT NULL) RETURNS text
 LANGUAGE sql STABLE

@@ -9,10 +9,6 @@
 --         the operation reaches them); a trial, such as {"jobs": 50, "min_success": 0.9}
 -- Checks the kind and the names in the filter. The runner checks the rest before it changes a job:
 -- an invalid operation ends as failed, with last_error.
-DROP FUNCTION IF EXISTS awa.submit_batch_operation(
-    text, jsonb, jsonb, boolean, text, int, int, text, timestamptz, bigint);
-DROP FUNCTION IF EXISTS awa.submit_batch_operation(
-    text, jsonb, jsonb, boolean, text, int, int, text, timestamptz, bigint, boolean);
 CREATE OR REPLACE FUNCTION awa.submit_batch_operation(
     op_kind text, filter jsonb, spec jsonb, allow_all boolean DEFAULT false,
     reason text DEFAULT NULL,

@@ -12,7 +12,6 @@
 -- Runs in a new statement after the caller has locked the rows, so it sees all committed changes.
 -- With p_also_ran, a job that still waits in the queue to which it was moved returns even if it has
 -- run since. The option is also read from the undo's stored spec, so a leader needn't pass it.
-DROP FUNCTION IF EXISTS awa.undo_changes(uuid, bigint[], int[], bigint[], smallint[]);
 CREATE OR REPLACE FUNCTION awa.undo_changes(
     p_operation uuid, p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[],
     p_also_ran boolean DEFAULT false)
@@ -123,7 +122,6 @@ LANGUAGE sql IMMUTABLE
 -- bound: the given rows
 -- params: as awa.undo_changes
 -- An item without a lane belongs to a job that the operation has ended.
-DROP FUNCTION IF EXISTS awa.values_to_restore(uuid, bigint[], int[], bigint[], smallint[]);
 CREATE OR REPLACE FUNCTION awa.values_to_restore(
     p_operation uuid, p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[],
     p_also_ran boolean DEFAULT false)

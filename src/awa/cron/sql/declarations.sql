@@ -23,9 +23,6 @@ LANGUAGE sql STABLE AS $$
      GROUP BY k.name HAVING count(*) > 1;
 $$;
 
-DROP FUNCTION IF EXISTS awa.declare_schedule(text, text, text, text, text, int, text, text, json,
-                                             jsonb, timestamptz);
-
 -- Stores a worker's declaration of a schedule, and returns the name that the schedule has in the
 -- database: p_name, or p_own_name if another application has a different schedule of that name.
 -- Null if both are taken. Applications share a schedule only while they declare it identically.

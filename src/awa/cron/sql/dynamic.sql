@@ -26,9 +26,6 @@ BEGIN
           FROM awa.cron_jobs c WHERE c.name = p_name) s);
 END $$;
 
-DROP FUNCTION IF EXISTS awa.set_schedule(text, text, int, text, text, int, text, text, timestamptz,
-                                         timestamptz, timestamptz, timestamptz[]);
-
 -- Creates or replaces a dynamic schedule, and returns it as awa.schedule_json.
 -- Returns null, and changes nothing, if the caller has to read awa.schedule_times again.
 -- moves: nothing -> available
@@ -122,8 +119,6 @@ CREATE OR REPLACE FUNCTION awa.schedule_checksum(p_name text) RETURNS bigint
 LANGUAGE sql IMMUTABLE
     RETURN hashtextextended(p_name, 0);
 
-DROP FUNCTION IF EXISTS awa.schedule_outcome(awa.cron_jobs, text, text, text, text, text);
-
 -- Returns what an action does to a schedule: changed, unchanged, declared if only its code can do
 -- that, paused_earlier than paused_since, or not_previewed if it has arrived after last_at. Null
 -- unless it has this kind and this text in its name (null: any).
@@ -148,8 +143,6 @@ CREATE OR REPLACE FUNCTION awa.times_key(p_schedule awa.cron_jobs) RETURNS text
 LANGUAGE sql STABLE
     RETURN concat_ws('|', (p_schedule).cron_expr, (p_schedule).every_s, (p_schedule).timezone,
                      extract(epoch FROM (p_schedule).start_at));
-
-DROP FUNCTION IF EXISTS awa.change_schedules(text, text, text, text, text, text, text, text);
 
 -- Pauses, resumes, removes or changes the selected schedules, records one event, and returns their
 -- number. If they don't have the checksum of their preview, it changes none and returns null.

@@ -136,7 +136,6 @@ END $$;
 
 -- Locks and returns the first jobs that a rule holds in a queue: for a value, or (null) for any.
 -- With p_kinds, it passes the jobs of other kinds.
-DROP FUNCTION IF EXISTS awa.lock_held(uuid, bigint, text, bigint);
 CREATE OR REPLACE FUNCTION awa.lock_held(p_rule uuid, p_key bigint, p_queue text, p_limit bigint,
                                          p_kinds text[] DEFAULT NULL)
 RETURNS bigint[]

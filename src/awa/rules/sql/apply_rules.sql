@@ -118,7 +118,6 @@ END $$;
 -- bound: the given rows
 -- params: the rule; the jobs as awa.lock_waiting returns them; why a job is held although the rule
 --         may not ask for it (null: it does); the keys of their values
-DROP FUNCTION IF EXISTS awa.hold_jobs(uuid, bigint[], int[], bigint[], smallint[], text);
 CREATE OR REPLACE FUNCTION awa.hold_jobs(
     p_rule uuid, p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[], p_problem text,
     p_keys bigint[] DEFAULT NULL)

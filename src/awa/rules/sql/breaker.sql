@@ -138,8 +138,6 @@ LANGUAGE sql VOLATILE AS $$
                THEN awa.longest_pause() ELSE interval '7 seconds' END AND clock_timestamp();
 $$;
 
-DROP FUNCTION IF EXISTS awa.step_breaker;
-
 -- Lets the next probe of an open or overdue value through, or closes the breaker for it.
 -- moves: available (held) | scheduled | retryable -> available
 -- bound: 2,000 jobs
@@ -211,7 +209,6 @@ $$;
 -- moves: available (held) | scheduled | retryable -> available
 -- bound: 2,000 jobs, and 10,000 more that are woken with the last wave
 -- params: as awa.send_probes; whether too many attempts fail for a larger wave or the last one
-DROP FUNCTION IF EXISTS awa.send_wave(awa.rule_values, boolean);
 CREATE OR REPLACE FUNCTION awa.send_wave(p_value awa.rule_values, p_observes boolean,
                                          p_is_struggling boolean) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$

@@ -30,8 +30,6 @@ LANGUAGE sql VOLATILE AS $$
     RETURNING *;
 $$;
 
-DROP FUNCTION IF EXISTS awa.failing_values, awa.failed_positions, awa.enough_jobs_fail;
-
 -- Summarizes the recent failures of a value: whether there are too many to blame on a few faulty
 -- jobs, whether a job has at most one attempt left, and the share without a requested retry time.
 -- `has_outlasted` means that failures continued after the retry time that the first one requested.

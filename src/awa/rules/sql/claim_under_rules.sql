@@ -174,10 +174,3 @@ BEGIN
         END IF;
     END IF;
 END $$;
-
--- Signatures of earlier schema versions.
-DROP FUNCTION IF EXISTS
-    awa.claim_under_rules(text, int, uuid, timestamptz, float8, boolean, boolean, awa.lanes[], int,
-                          int, awa.claimed_job),
-    awa.claim_under_rules(text, int, uuid, timestamptz, float8, boolean, boolean, awa.lanes[], int,
-                          int, awa.claimed_job, text[], jsonb);

@@ -12,7 +12,6 @@
 --          evaluated
 -- A page has a flood if rules hold 250 of its jobs. Holders with a small share are left to the
 -- sweep: the sooner a holder is done with its jobs, the sooner it makes all ranges void.
-DROP FUNCTION IF EXISTS awa.read_held;
 CREATE OR REPLACE FUNCTION awa.read_held(
     p_lane awa.lanes, p_held awa.held_ranges, p_to_read int8multirange, p_rows int,
     p_is_exact boolean, p_may_add boolean,
@@ -208,6 +207,3 @@ BEGIN
                     ELSE true END
         HAVING count(*) = cardinality(p_rules));
 END $$;
-
--- A function of earlier schema versions.
-DROP FUNCTION IF EXISTS awa.reads_only_labels;

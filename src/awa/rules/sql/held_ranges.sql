@@ -18,7 +18,6 @@
 -- bound: one review, one page, and further pages for about 0.1 s
 -- params: as awa.claimable_positions
 -- returns: only nulls if the lane has no held ranges, and no positions if another session has it
-DROP FUNCTION IF EXISTS awa.pass_held, awa.read_ahead;
 CREATE OR REPLACE FUNCTION awa.pass_held(
     p_lane awa.lanes, p_from bigint, p_wanted int, p_seeks_flood boolean,
     OUT claimable awa.claimable)

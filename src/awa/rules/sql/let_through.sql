@@ -41,8 +41,6 @@ END $$;
 
 -- Releases held jobs for a claim that has gone through its lanes. Returns the turn lanes from which
 -- it should claim now (null: none), and the seconds until another claim is worthwhile.
-DROP FUNCTION IF EXISTS awa.release_for_claim(text, int, int, timestamptz, boolean, int),
-    awa.release_for_claim(text, int, int, timestamptz, boolean, int, text[]);
 CREATE OR REPLACE FUNCTION awa.release_for_claim(
     p_plan awa.claim_plan, p_progress awa.claim_progress, p_round int,
     OUT lanes awa.lanes[], OUT again_s float8)

@@ -30,7 +30,6 @@ BEGIN
 END $$;
 
 -- Returns a job's value for a rule's `per`. p_name is what follows `tag:` or `arg:`.
-DROP FUNCTION IF EXISTS awa.rule_value(text, text, text, text[], json);
 CREATE OR REPLACE FUNCTION awa.rule_value(p_per text, p_name text, p_kind text, p_tags text[],
                                           p_args json, p_metadata jsonb DEFAULT NULL)
 RETURNS SETOF text

@@ -44,8 +44,6 @@ LANGUAGE sql IMMUTABLE RETURN CASE p_set
     -- end generated
 END;
 
-DROP FUNCTION IF EXISTS awa.rule_filter;
-
 -- Returns a filter as columns. Raises an error for a value of the wrong type.
 CREATE OR REPLACE FUNCTION awa.rule_filter(p_filter jsonb)
 RETURNS TABLE (
@@ -79,7 +77,6 @@ END;
 -- Returns whether arguments match, or null if that can't be decided: they are too large to parse
 -- or too costly to evaluate, jsonb can't hold them, or the predicate fails for them.
 -- No error may escape, because it would end every claim that meets the job.
-DROP FUNCTION IF EXISTS awa.args_verdict(json, jsonb, jsonpath, boolean);
 CREATE OR REPLACE FUNCTION awa.args_verdict(p_args json, p_contained jsonb, p_predicate jsonpath,
                                             p_large boolean, p_max_bytes bigint, p_max_values int)
 RETURNS boolean
@@ -289,7 +286,6 @@ END $$;
 --         job through.
 -- A rule that is done with a job isn't returned, but it still overrules newer rules of its action.
 -- A turn is good for one attempt, and only while the value's state stays the same.
-DROP FUNCTION IF EXISTS awa.match_rules;
 CREATE OR REPLACE FUNCTION awa.match_rules(p_lane int, p_seqs int8multirange, p_deferred bigint[],
                                            p_ignored uuid[] DEFAULT NULL)
 RETURNS TABLE (rule_id uuid, action text, job_id bigint, lane_seq bigint, slot smallint,

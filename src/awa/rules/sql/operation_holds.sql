@@ -4,7 +4,6 @@
 -- index: the partial index of rules, batch_operations primary key, batch_operation_holds
 --        (released_at IS NULL)
 -- bound: the active rules
-DROP FUNCTION IF EXISTS awa.holds_at_full_speed;
 CREATE OR REPLACE FUNCTION awa.holds_at_full_speed(p_queue text, OUT ids uuid[])
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
@@ -28,6 +27,3 @@ BEGIN
        AND NOT EXISTS (SELECT FROM awa.batch_operation_holds switch
                         WHERE switch.released_at IS NULL);
 END $$;
-
--- Functions of earlier schema versions.
-DROP FUNCTION IF EXISTS awa.begins_with_held_flood, awa.are_all_held, awa.head_has_jobs;

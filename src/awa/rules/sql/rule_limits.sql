@@ -5,10 +5,6 @@
 -- Each row of awa.rule_starts has a running total. So the starts of a period are the difference
 -- between two rows, however many jobs have started.
 
-DROP FUNCTION IF EXISTS awa.room_in_limit;
-DROP FUNCTION IF EXISTS awa.exempt_from_limit(uuid, int, bigint[], bigint);
-DROP FUNCTION IF EXISTS awa.count_starts(uuid, int, int8multirange, bigint);
-
 -- Returns how many more jobs of each value may start under a limit. The caller locks the rule if it
 -- starts them.
 -- index: rule_attempts primary key, rule_starts_by_value, the indexes of awa.own_positions
@@ -218,7 +214,6 @@ $$;
 -- params: the queue, the limit and the kinds of a claim (null: all)
 -- With `per`, they go to the turn lane. At the end of a long backlog, each value would get no more
 -- than its limit for each pass through that backlog.
-DROP FUNCTION IF EXISTS awa.let_through(text, int);
 CREATE OR REPLACE FUNCTION awa.let_through(p_queue text, p_limit int, p_kinds text[]) RETURNS float8
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE

@@ -233,7 +233,6 @@ CREATE OR REPLACE TRIGGER note_rule AFTER INSERT OR UPDATE OF spec, expires_at, 
 -- Keeps no lock.
 -- index: the indexes of awa.open_attempts and awa.match_rules
 -- bound: the running jobs
-DROP FUNCTION IF EXISTS awa.attempts_under;
 CREATE OR REPLACE FUNCTION awa.attempts_under(p_rule uuid, p_runtime uuid)
 RETURNS TABLE (runtime_id uuid, lane_id int, claim_no bigint, lane_seq bigint, value_key bigint)
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$

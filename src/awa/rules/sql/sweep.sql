@@ -6,7 +6,6 @@
 -- index: the indexes of awa.waiting_positions, awa.lock_waiting_set and awa.apply_rules
 -- bound: p_limit rows
 -- params: lane, first position, limit; rules whose jobs stay, unless another rule matches them too
-DROP FUNCTION IF EXISTS awa.sweep_lane;
 CREATE OR REPLACE FUNCTION awa.sweep_lane(
     p_lane int, p_from bigint, p_limit int, p_ignored uuid[] DEFAULT NULL,
     OUT walked int, OUT next_seq bigint, OUT has_removed boolean)
@@ -199,7 +198,6 @@ END $$;
 -- index: the indexes of awa.make_ready
 -- bound: the given rows
 -- params: job ids; whether those without a concurrency key go to the turn lane
-DROP FUNCTION IF EXISTS awa.release_jobs(bigint[]);
 CREATE OR REPLACE FUNCTION awa.release_jobs(p_ids bigint[], p_ahead boolean DEFAULT false)
 RETURNS void
 LANGUAGE plpgsql VOLATILE

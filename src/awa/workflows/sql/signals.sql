@@ -32,9 +32,6 @@ BEGIN ATOMIC
                                 AND (step.type = 'signal' OR step.function IS NULL));
 END;
 
-DROP FUNCTION IF EXISTS awa.signal(bigint, text, json, text),
-                        awa.send_signal(bigint, text, json, text);
-
 -- Stores a signal in the caller's transaction. Returns its id, or null and the reason: missing, the
 -- state of an ended job, ending, or full. Until the caller commits, the workflow doesn't give up
 -- waiting for this name. For a known name and idempotency key, it returns the id of the first

@@ -126,7 +126,6 @@ END $$;
 -- `plain` lists the attempts that can be ended just by marking their row.
 -- index: ready_entries primary key
 -- bound: the given rows
-DROP FUNCTION IF EXISTS awa.own_positions(uuid, int[], bigint[], bigint[]);
 CREATE OR REPLACE FUNCTION awa.own_positions(
     p_runtime uuid, p_lanes int[], p_claim_nos bigint[], p_seqs bigint[],
     p_slot smallint DEFAULT NULL)

@@ -111,6 +111,3 @@ BEGIN
         PERFORM awa.follow_claimed(p_lane, keyed_positions);
     END IF;
 END $$;
-
-DROP FUNCTION IF EXISTS awa.claim_lane(uuid, int, int, timestamptz, timestamptz, boolean, boolean),
-    awa.claim_lane(uuid, int, int, timestamptz, timestamptz, boolean, boolean, boolean);

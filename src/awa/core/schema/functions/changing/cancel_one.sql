@@ -4,7 +4,6 @@
 -- index: deferred_jobs primary key; the indexes of awa.job_at, awa.follow_keys and awa.admit
 -- bound: one job
 -- params: the job, a reason or null, and its position (null: it is in awa.deferred_jobs)
-DROP FUNCTION IF EXISTS awa.cancel_deferred(bigint, text);
 CREATE OR REPLACE FUNCTION awa.cancel_one(
     p_job bigint, p_reason text, p_lane int DEFAULT NULL, p_seq bigint DEFAULT NULL,
     p_slot smallint DEFAULT NULL) RETURNS void

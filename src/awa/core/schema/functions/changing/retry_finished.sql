@@ -8,7 +8,6 @@ LANGUAGE sql STABLE
 -- Returns one row: the change that retries a job, with the parameters of awa.change_of. The job
 -- loses its `expires` if that has passed when it is due.
 -- params: p_shards is the number of shards of p_queue (null: the job keeps its shard)
-DROP FUNCTION IF EXISTS awa.retry_of(awa.locked_job, text, timestamptz, int, timestamptz);
 CREATE OR REPLACE FUNCTION awa.retry_of(
     j awa.locked_job, p_state text, p_run_at timestamptz, p_max_attempts int, p_now timestamptz,
     p_queue text DEFAULT NULL, p_priority int DEFAULT NULL, p_shards int DEFAULT NULL)
@@ -70,8 +69,6 @@ END $$;
 -- Returns the same as awa.revive_jobs, or filter_drift for jobs that are dead letters or in another
 -- state.
 -- One write gives a job its new state and its new queue, so it is never due in the old queue.
-DROP FUNCTION IF EXISTS awa.retry_locked(
-    bigint[], int[], bigint[], smallint[], int, float8, bigint, bigint, timestamptz, boolean);
 CREATE OR REPLACE FUNCTION awa.retry_locked(
     p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[], p_max_attempts int,
     p_spread_s float8, p_done bigint, p_total bigint, p_start timestamptz,
@@ -110,8 +107,6 @@ BEGIN
     RETURN QUERY SELECT * FROM awa.left_alone(k.ids, k.whys)
        UNION ALL SELECT * FROM awa.revive_jobs(k.changes);
 END $$;
-
-DROP FUNCTION IF EXISTS awa.take_ended_keys, awa.drop_ended_keys;
 
 -- Deletes ended jobs, releases their unique keys, and tells their workflows.
 -- moves: failed | cancelled -> gone

@@ -175,7 +175,6 @@ END $$;
 -- Returns the last row of awa.claim, which tells the worker when to claim again, or no row.
 -- params: the plan; the number of claimed jobs; o_more of awa.claim_lane; the seconds until rules
 --         may release jobs
-DROP FUNCTION IF EXISTS awa.claim_note(awa.claimed_job, int, int, boolean, float8, timestamptz);
 CREATE OR REPLACE FUNCTION awa.claim_note(
     p_plan awa.claim_plan, p_claimed int, p_has_more boolean, p_again_s float8)
 RETURNS SETOF awa.claimed_job
@@ -222,7 +221,6 @@ END;
 -- Lanes raised by ageing get a fifth of each claim first, so that nothing can starve them. Those
 -- that were raised equally far take turns. The rest of the claim ignores ageing.
 -- Within a priority, resume lanes come first.
-DROP FUNCTION IF EXISTS awa.order_lanes(awa.lanes[], int);
 CREATE OR REPLACE FUNCTION awa.order_lanes(INOUT plan awa.claim_plan)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
@@ -246,10 +244,6 @@ BEGIN
         PERFORM awa.close_empty_resume_lanes(lanes);
     END IF;
 END $$;
-
-DROP FUNCTION IF EXISTS awa.claim_lane(int, int, uuid, timestamptz, timestamptz);
-DROP FUNCTION IF EXISTS awa.claim_lane(uuid, int, int, timestamptz, timestamptz);
-DROP FUNCTION IF EXISTS awa.claim_lane(uuid, int, int, timestamptz, timestamptz, boolean);
 
 -- Raises an error unless the runtime is registered and alive.
 CREATE OR REPLACE FUNCTION awa.require_alive(p_runtime uuid) RETURNS void

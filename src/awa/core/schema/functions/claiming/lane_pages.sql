@@ -4,7 +4,6 @@
 -- bound: p_limit rows
 -- params: the lane; positions from awa.unclaimed_among or awa.unclaimed_spans; the limit
 -- Some of the jobs may have left the lane: see awa.dead_between.
-DROP FUNCTION IF EXISTS awa.lane_page;
 CREATE OR REPLACE FUNCTION awa.lane_page(p_lane int, p_spans int8multirange, p_limit int)
 RETURNS TABLE (lane_seq bigint, job_id bigint, kind text, tags text[], args json, metadata jsonb)
 LANGUAGE sql STABLE BEGIN ATOMIC

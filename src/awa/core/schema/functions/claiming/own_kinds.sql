@@ -11,7 +11,6 @@ CREATE OR REPLACE FUNCTION awa.front_jobs() RETURNS int LANGUAGE sql IMMUTABLE R
 -- bound: p_limit rows
 -- Each range of `own` begins right after a job of another kind. So a claim among these ranges
 -- leaves no empty gaps pending.
-DROP FUNCTION IF EXISTS awa.read_kinds;
 CREATE OR REPLACE FUNCTION awa.read_kinds(
     p_lane int, p_kinds text[], p_from bigint, p_limit int,
     OUT walked int, OUT next_seq bigint, OUT own int8multirange, OUT own_jobs int,
@@ -78,7 +77,6 @@ END $$;
 -- moves: the moves of awa.take_back_returned
 -- index: the indexes of awa.take_back_returned and awa.front_kinds
 -- bound: the plan's max_jobs and awa.front_jobs() rows of each lane
-DROP FUNCTION IF EXISTS awa.has_only_kinds;
 CREATE OR REPLACE FUNCTION awa.kinds_to_search(
     p_plan awa.claim_plan, p_kinds text[], p_has_rules boolean) RETURNS text[]
 LANGUAGE plpgsql VOLATILE AS $$

@@ -1,5 +1,4 @@
 -- Reduces the plan of a claim to what the limits of its queue allow, and notes why.
-DROP FUNCTION IF EXISTS awa.limit_claim(text, int);
 CREATE OR REPLACE FUNCTION awa.limit_claim(INOUT plan awa.claim_plan)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE

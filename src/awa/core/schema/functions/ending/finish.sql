@@ -84,7 +84,6 @@ END $$;
 -- bound: the given rows
 -- params: the parameters of awa.complete, the positions that it has ended, and the slot of the
 --         locked claims
-DROP FUNCTION IF EXISTS awa.complete_keyed(uuid, int[], bigint[], bigint[], int8multirange);
 CREATE OR REPLACE FUNCTION awa.complete_keyed(
     p_runtime uuid, p_lanes int[], p_claim_nos bigint[], p_seqs bigint[], p_ended int8multirange,
     p_slot smallint DEFAULT NULL) RETURNS int8multirange

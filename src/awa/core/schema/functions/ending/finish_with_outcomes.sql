@@ -9,8 +9,6 @@
 -- PostgreSQL sets up every part of a statement, even one that gets no rows. So each step is a
 -- statement of its own, which runs only if an attempt needs it. The steps are numbered as in
 -- awa.finish, which has done step 1, locking the claims.
-DROP FUNCTION IF EXISTS awa.finish_with_outcomes(
-    xid8, uuid, int[], bigint[], bigint[], text[], float8[], jsonb[], jsonb[], uuid[]);
 CREATE OR REPLACE FUNCTION awa.finish_with_outcomes(
     p_txid xid8, p_runtime uuid, p_lanes int[], p_claim_nos bigint[], p_seqs bigint[],
     p_outcomes text[], p_delays_s float8[], p_errors jsonb[], p_metadata jsonb[],

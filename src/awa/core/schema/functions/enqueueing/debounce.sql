@@ -112,7 +112,6 @@ END $$;
 
 -- Returns whether workers are claiming the jobs of a queue and kind.
 -- index: seq scan of runtimes, a small table; queue_meta primary key
-DROP FUNCTION IF EXISTS awa.is_served(text);
 CREATE OR REPLACE FUNCTION awa.is_served(p_queue text, p_kind text) RETURNS boolean
 LANGUAGE sql STABLE
     RETURN EXISTS (SELECT FROM awa.runtimes r

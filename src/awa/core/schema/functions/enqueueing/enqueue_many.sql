@@ -47,9 +47,6 @@ BEGIN
                    FROM ROWS FROM (unnest(ids), unnest(options)) WITH ORDINALITY AS u(id);
 END $$;
 
-DROP FUNCTION IF EXISTS
-    awa.insert_jobs(xid8, timestamptz, bigint[], bytea[], json[], awa.job_options[]);
-
 -- Writes new jobs whose ids are known, and wakes idle workers.
 -- moves: nothing -> available | scheduled
 -- index: appends to ready_entries and deferred_jobs, then the indexes of awa.admit

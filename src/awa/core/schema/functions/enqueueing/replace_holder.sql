@@ -1,7 +1,3 @@
-DROP FUNCTION IF EXISTS awa.replace_holder(xid8, bigint, bytea, json, int, timestamptz),
-    awa.replace_deferred(xid8, bigint, json, int, timestamptz),
-    awa.replace_ready(xid8, int, bigint, smallint, json, int, timestamptz);
-
 -- Gives the job that holds a unique key the arguments and options of its duplicate, if that job is
 -- still waiting to start.
 -- moves: available | scheduled | retryable -> available | scheduled

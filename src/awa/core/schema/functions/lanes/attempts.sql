@@ -173,7 +173,6 @@ END $$;
 -- bound: the claims
 -- With the slot from awa.lock_claims, only its partitions are opened.
 -- In PL/pgSQL, because before PostgreSQL 18 an SQL function is planned again for each call.
-DROP FUNCTION IF EXISTS awa.own_positions(uuid, int[], bigint[], bigint[]);
 CREATE OR REPLACE FUNCTION awa.own_positions(
     p_runtime uuid, p_lanes int[], p_claim_nos bigint[], p_seqs bigint[],
     p_slot smallint DEFAULT NULL)

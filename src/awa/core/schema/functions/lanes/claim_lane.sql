@@ -386,8 +386,3 @@ BEGIN
     VALUES (p_lane, p_claim_no, p_claimed_at, p_slot, '{}', 0,
             p_cursor, p_pending, p_snapshot, p_total);
 END $$;
-
--- Functions and signatures of earlier schema versions.
-DROP FUNCTION IF EXISTS awa.begin_claim, awa.take_new,
-    awa.claim_lane(uuid, int, int, timestamptz, timestamptz, boolean, boolean),
-    awa.claim_lane(uuid, int, int, timestamptz, timestamptz, boolean, boolean, boolean);

@@ -141,7 +141,6 @@ END $$;
 -- index: ready_entries (lane_id, lane_seq), ready_tombstones (lane_id, first_seq)
 -- bound: about twice p_limit rows; if most have tombstones, one call of awa.pass_tombstones and
 --        growing windows of up to 5,000 rows
-DROP FUNCTION IF EXISTS awa.window_among_tombstones(int, bigint);
 CREATE OR REPLACE FUNCTION awa.window_among_tombstones(
     p_lane int, p_cursor bigint, p_limit int,
     OUT o_start bigint, OUT o_end bigint, OUT o_dead int8multirange)

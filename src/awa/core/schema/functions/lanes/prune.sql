@@ -46,8 +46,6 @@ EXCEPTION WHEN lock_not_available THEN
     RETURN 'busy';
 END $$;
 
-DROP FUNCTION IF EXISTS awa.thin_slot;
-
 -- Step 1: copies live rows and retires the slot. Live rows are counted before the lock, which is
 -- then held only for newer ones. Rows that were tombstoned or closed by then stay that way, so only
 -- the live ones and the rows of later transactions need to be checked again.

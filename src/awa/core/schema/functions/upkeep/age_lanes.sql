@@ -1,5 +1,3 @@
-DROP FUNCTION IF EXISTS awa.age_lanes(float8, timestamptz);
-
 -- Raises the effective priority of lanes whose oldest job has waited long, and resets the others.
 -- Returns how many lanes changed.
 -- index: lanes primary key, lane_claims (lane_id, claim_no), ready_entries (lane_id, lane_seq)

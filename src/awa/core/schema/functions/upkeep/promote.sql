@@ -40,7 +40,6 @@ END $$;
 -- bound: the given rows
 -- params: the transaction id, taken before any position is drawn; job ids; whether the others go
 --         to the turn lane (see awa.turn_lane)
-DROP FUNCTION IF EXISTS awa.make_ready(xid8, bigint[]);
 CREATE OR REPLACE FUNCTION awa.make_ready(p_txid xid8, p_ids bigint[],
                                           p_ahead boolean DEFAULT false) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
@@ -91,7 +90,6 @@ END $$;
 -- bound: the given rows
 -- params: as awa.make_ready; whether the jobs go to resume lanes
 -- Jobs with an ordering key keep their shard. Other jobs can go to any shard.
-DROP FUNCTION IF EXISTS awa.enter_lanes(xid8, bigint[]), awa.enter_lanes(xid8, bigint[], boolean);
 CREATE OR REPLACE FUNCTION awa.enter_lanes(p_txid xid8, p_ids bigint[],
                                            p_ahead boolean DEFAULT false,
                                            p_resumes boolean DEFAULT false) RETURNS void

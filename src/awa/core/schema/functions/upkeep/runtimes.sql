@@ -1,6 +1,3 @@
-DROP FUNCTION IF EXISTS awa.heartbeat(uuid, timestamptz, int[], bigint[], bigint[], jsonb[],
-                                      jsonb[]);
-
 -- Records a runtime's heartbeat, and returns the attempts that it no longer owns.
 -- index: runtimes primary key, lane_claims (lane_id, claim_no), attempt_closures (lane_id,
 --        claim_no)
