@@ -148,10 +148,6 @@ schema: $(STAMP) ## Update the generated SQL of rules, and docs/internals/schema
 	$(BIN)/python -c "from awa.rules.defining import derived; derived.write()"
 	AWA_RENEW_SCHEMA=1 $(PYTEST) tests/core/db -k committed_schema
 
-.PHONY: surface
-surface: $(STAMP) ## Add new public names to tests/upgrades/surface.txt
-	$(BIN)/python -m tests.upgrades.surface
-
 .PHONY: wording
 wording: $(STAMP) ## Update tests/conventions/wording.txt and the generated parts of the documentation
 	$(BIN)/python -c "from awa.batch.kinds import traits; traits.write()"

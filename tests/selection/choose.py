@@ -26,9 +26,7 @@ REQUIRED = (
     r"tests/toolkit/console/browser/test_pages.py::test_every_page_is_accessible",
 )
 # So are the project's rules that are cheap to check. They reach little, but often fail.
-RULES = re.compile(
-    r"tests/(conventions/|docs/test_(architecture|links|readme|\w*reference)|upgrades/test_surface)"
-)
+RULES = re.compile(r"tests/(conventions/|docs/test_(architecture|links|readme|\w*reference))")
 RULE_MAX_S = 7.0
 # While a test waits, other processes can use the core.
 WAITING_WEIGHT = 0.05
