@@ -58,7 +58,6 @@ OTHER_NAMES = {
     "awa.testing.drain_sync": "The synchronous version of `drain`, for `awa.Client`.",
     "awa.testing.reset_sync": "The synchronous version of `reset`, for `awa.Client`.",
     "awa.testing.run_job_sync": "The synchronous version of `run_job`, for `awa.Client`.",
-    "awa.testing.twin": "The deprecated name of `copy_client`.",
 }
 
 

@@ -20,14 +20,12 @@ from docs.tools.markup import bullet, code_list, first_sentence, table, wrapped
 from fastapi.routing import APIRoute
 
 import awa
-from awa.apps.commands import former_spellings
 from awa.apps.commands.main import app
 from awa.apps.maintenance.maintenance import maintenance_tasks
 from awa.apps.server.app import create_app
 from awa.batch.consequences.change import cases_of
 from awa.batch.kinds import KINDS, Undo
 from awa.batch.kinds.effects import Effect
-from awa.core.deprecated import FORMER_METRICS
 from awa.core.query.ties import TIES
 from awa.core.settings import variables_of
 from awa.rules.defining.actions import ACTIONS
@@ -105,45 +103,17 @@ def _abridged(flags: list[str], common: list[str]) -> str:
     return ", ".join(filter(None, [own, "*options of operations*"]))
 
 
-def older_spellings(_full: bool) -> str:
-    """Return the commands and options that still work, but that the help doesn't show."""
-    root = typer.main.get_command(app)
-    current = dict(_leaves("awa", root))
-    common = _options_of_operations(root)
-    rows, aliases = [], defaultdict(list)
-    for path, leaf in _leaves("awa", root, hidden=True):
-        if path not in current:
-            new = former_spellings.COMMANDS[path.removeprefix("awa ")]
-            known = _flags(current[f"awa {new}"]) if f"awa {new}" in current else []
-            flags = _abridged([flag for flag in _flags(leaf) if flag not in known], common)
-            rows.append((f"`{_usage(path, leaf)}`", f"`awa {new}`", flags))
-            continue
-        for option in leaf.params:
-            if getattr(option, "hidden", False) and option.help:
-                aliases[code_list(option.opts), option.help].append(path)
-    return "\n\n".join(
-        [
-            table(("older command", "write instead", "options of the older command"), rows),
-            table(
-                ("older option", "meaning", "in"),
-                [(*option, code_list(paths)) for option, paths in sorted(aliases.items())],
-            ),
-        ]
-    )
-
-
-def _children(group: Any, *, hidden: bool = False) -> list[tuple[str, Any]]:
+def _children(group: Any) -> list[tuple[str, Any]]:
     context = typer.Context(group)
-    found = [(name, group.get_command(context, name)) for name in group.list_commands(context)]
-    return [(name, command) for name, command in found if hidden or not command.hidden]
+    return [(name, group.get_command(context, name)) for name in group.list_commands(context)]
 
 
-def _leaves(path: str, command: Any, *, hidden: bool = False) -> Iterator[tuple[str, Any]]:
+def _leaves(path: str, command: Any) -> Iterator[tuple[str, Any]]:
     if not hasattr(command, "list_commands"):
         yield path, command
         return
-    for name, child in _children(command, hidden=hidden):
-        yield from _leaves(f"{path} {name}", child, hidden=hidden)
+    for name, child in _children(command):
+        yield from _leaves(f"{path} {name}", child)
 
 
 def _usage(path: str, command: Any) -> str:
@@ -260,13 +230,11 @@ def all_metrics() -> dict[str, Any]:
 
 
 def metrics(_full: bool) -> str:
-    """Return the metrics with their labels, except for deprecated names."""
-    former = {former[0] for former in FORMER_METRICS.values()}
+    """Return the metrics with their labels."""
     items = defaultdict(list)
     for name, metric in sorted(all_metrics().items()):
         labels = f"{{{','.join(metric._labelnames)}}}" if metric._labelnames else ""
-        if name not in former:
-            items[metric._type].append(bullet(f"`{name}{labels}`: {metric._documentation}"))
+        items[metric._type].append(bullet(f"`{name}{labels}`: {metric._documentation}"))
     return "\n\n".join(
         f"### {kind.title()}s\n\n" + "\n".join(items[kind]) for kind in sorted(items)
     )
@@ -344,7 +312,6 @@ PARTS: dict[str, Callable[[bool], str]] = {
     part.__name__: part
     for part in (
         commands,
-        older_spellings,
         endpoints,
         fields,
         settings,

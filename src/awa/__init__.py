@@ -56,7 +56,6 @@ from awa.core.errors import (
 if TYPE_CHECKING:
     from awa import asgi as asgi
     from awa import bridge
-    from awa import events as events
     from awa import testing as testing
     from awa.apps.client.blocking import Client
     from awa.apps.client.client import AsyncClient
@@ -103,7 +102,7 @@ else:
     __getattr__, __dir__ = lazy.exports(
         globals(),
         {
-            "awa": ["asgi", "bridge", "events", "testing"],
+            "awa": ["asgi", "bridge", "testing"],
             "awa.apps.client.blocking": ["Client"],
             "awa.apps.client.client": ["AsyncClient"],
             "awa.apps.client.shared": ["shared_task"],

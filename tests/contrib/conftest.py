@@ -11,7 +11,7 @@ from asgiref.sync import sync_to_async
 from django.db import connections
 from django.db.backends.signals import connection_created
 
-from awa.contrib.django.tasks import DjangoTasks
+from awa.contrib.django.handlers import DjangoTasks
 from awa.testing import Ran, drain
 from tests.contrib import django_site
 

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 import awa
+from awa.contrib.django.handlers import DjangoTasks
 from awa.contrib.django.library import signals
-from awa.contrib.django.tasks import DjangoTasks
 from awa.testing import Ran
 from tests.fixtures.engine import Connection
 

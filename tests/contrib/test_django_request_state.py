@@ -21,7 +21,7 @@ from django.utils import timezone, translation
 
 import awa
 from awa.contrib import asgiref_locals, django_caches
-from awa.contrib.django.tasks import DjangoTasks
+from awa.contrib.django.handlers import DjangoTasks
 from awa.testing import eager
 
 

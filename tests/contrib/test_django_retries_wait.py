@@ -8,7 +8,7 @@ import pytest
 from asgiref.sync import sync_to_async
 
 from awa.apps.worker.attempts.attempt import Attempt
-from awa.contrib.django.tasks import DjangoTasks
+from awa.contrib.django.handlers import DjangoTasks
 from awa.core.engine.maintaining.maintenance_tasks import take_pending_hooks
 from tests.fixtures.waiting import eventually
 

@@ -21,8 +21,8 @@ import awa
 from awa.contrib.django import backend
 from awa.contrib.django.backend import AwaBackend, awa_priority
 from awa.contrib.django.clients import make_client
+from awa.contrib.django.handlers import DjangoTasks
 from awa.contrib.django.library import TaskResultDoesNotExist, TaskResultStatus, signals
-from awa.contrib.django.tasks import DjangoTasks
 from awa.core.query.redaction.masking import DEFAULT_MASK
 from awa.testing import Ran, assert_enqueued_sync
 from tests.contrib.django_site import use_database, use_pool

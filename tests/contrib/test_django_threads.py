@@ -9,7 +9,7 @@ from asgiref.sync import ThreadSensitiveContext, sync_to_async
 
 import awa
 from awa.contrib.django import threads
-from awa.contrib.django.tasks import DjangoTasks
+from awa.contrib.django.handlers import DjangoTasks
 
 
 @pytest.mark.usefixtures("django_db")

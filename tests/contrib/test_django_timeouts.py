@@ -15,8 +15,8 @@ from awa.bridge import insert_job_sync
 from awa.contrib.django.backend import AwaBackend, draft, retries
 from awa.contrib.django.calls import task_at
 from awa.contrib.django.clients import make_client
+from awa.contrib.django.handlers import DjangoTasks
 from awa.contrib.django.library import signals
-from awa.contrib.django.tasks import DjangoTasks
 from awa.testing import eager, run_job_sync
 from tests.contrib.django_site import TASKS
 from tests.fixtures.waiting import eventually

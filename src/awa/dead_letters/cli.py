@@ -1,25 +1,20 @@
-"""`awa dlq …`: list, retry and purge dead letters."""
+"""`awa dlq …`: list dead letters, and choose which queues keep them."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from functools import partial
 from typing import Annotated, Any, Final
 
 import typer
 
-from awa import batch
 from awa.core.checks import check_queue
-from awa.core.query.advising import remarks
-from awa.core.units.formatting import attempts, quantity
+from awa.core.units.formatting import attempts
 from awa.dead_letters import service
 from awa.dead_letters.service import REASONS, DeadLetterFilter
-from awa.toolkit.cli.flags import Cursor, Limit, Yes, with_flags
+from awa.toolkit.cli.flags import Cursor, Limit, with_flags
 from awa.toolkit.cli.options import refuse_repeated
-from awa.toolkit.cli.output import Column, confirm
-from awa.toolkit.cli.progress import progress
-from awa.toolkit.cli.retries import confirm_if_copied
-from awa.toolkit.cli.session import Session, in_session, require_choice, run, run_in_turn
-from awa.toolkit.cli.values import past_time, start_time, wrong
+from awa.toolkit.cli.output import Column
+from awa.toolkit.cli.session import Session, in_session, require_choice, run
+from awa.toolkit.cli.values import past_time
 
 app = typer.Typer(
     help="List dead letters, and choose which queues keep them. To retry them, use awa bulk retry.",
@@ -27,8 +22,6 @@ app = typer.Typer(
 )
 
 Queue = Annotated[str | None, typer.Option(help="Only in this queue.")]
-Everything = Annotated[bool, typer.Option("--all", help="All dead letters.")]
-ALL_HINT: Final = "select some of them, or add --all"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,15 +32,12 @@ class Selection:
     kind: Annotated[str | None, typer.Option(help="Only of this kind.")] = None
     fingerprint: Annotated[
         str | None,
-        typer.Option(
-            "--cause", "--fingerprint", help="Only with this cause, as shown by awa dlq depth."
-        ),
+        typer.Option("--cause", help="Only with this cause, as shown by awa dlq depth."),
     ] = None
     reason: Annotated[
         str | None,
         typer.Option(
             "--because",
-            "--reason",
             metavar="CODE",
             help=f"Only dead letters with this reason, such as {', '.join(REASONS)}.",
         ),
@@ -61,9 +51,7 @@ class Selection:
 
     def filter(self, context: typer.Context) -> DeadLetterFilter:
         """Return the filter. Raises ValidationError."""
-        refuse_repeated(
-            context, "--queue", "--kind", "--cause --fingerprint", "--because --reason", "--before"
-        )
+        refuse_repeated(context, "--queue", "--kind", "--cause", "--because", "--before")
         before = None if self.before is None else past_time(self.before, "--before")
         return DeadLetterFilter(self.queue, self.kind, self.fingerprint, self.reason, before)
 
@@ -165,107 +153,6 @@ def keep(
             out.result(row, f"Jobs of the queue {queue} that fail {words} dead letters.")
 
     run(context, work)
-
-
-@app.command("retry")
-@with_flags
-def retry(
-    context: typer.Context,
-    job_id: Annotated[
-        int | None,
-        typer.Argument(
-            metavar="[ID]", help="The job's id. Without it, the options select the jobs."
-        ),
-    ] = None,
-    *,
-    flags: Selection,
-    everything: Everything = False,
-    to_queue: Annotated[str | None, typer.Option(help="Move the jobs to this queue.")] = None,
-    priority: Annotated[int | None, typer.Option(help="The new priority, 1 to 4.")] = None,
-    run_at: Annotated[
-        str | None, typer.Option(help="The earliest time to run, such as 2h or 2026-06-01T12:00Z.")
-    ] = None,
-    yes: Yes = False,
-) -> None:
-    """Retry one dead letter, or all that match, with all their attempts."""
-    target: dict[str, Any] = {"queue": to_queue, "priority": priority}
-    target["run_at"] = start_time(run_at, "--run-at")
-    chosen = flags.filter(context)
-    if job_id is not None and (everything or chosen != DeadLetterFilter()):
-        raise wrong(
-            "ID",
-            "an id can't be combined with --queue, --kind, --cause, --because, --before or --all",
-            "To move the retried job, use --to-queue and --priority.",
-        )
-
-    async def retry_one(letter: int, session: Session) -> None:
-        await confirm_if_copied(session, letter, yes=yes)
-        warnings: list[str] = []
-        async with session.connection() as conn:
-            job = await service.retry_one(conn, letter, **target, warn=warnings.extend)
-        words = f"Job {letter} is {job.state} in the queue {job.queue}."
-        result = {"id": letter, "state": str(job.state), "queue": job.queue}
-        session.out.result(remarks.added(result, warnings), words)
-
-    async def retry_many(session: Session) -> None:
-        chosen.check_scope("retry", allow_all=everything, hint=ALL_HINT)
-        outcome = await _confirm_and_run(session, chosen, "Retry", yes, "retry_from_dlq", **target)
-        kept = outcome.operation["errored"]
-        note = f" Not retried, because other jobs hold their unique keys: {kept:,}." if kept else ""
-        session.out.result(
-            remarks.added({"retried": outcome.changed, "kept": kept}, outcome.warnings),
-            f"Retried {quantity(outcome.changed, 'dead letter')}.{note}",
-        )
-
-    if job_id is None:
-        run_in_turn(context, retry_many)
-    else:
-        run(context, partial(retry_one, job_id))
-
-
-@app.command("purge")
-@with_flags
-def purge(
-    context: typer.Context, *, flags: Selection, everything: Everything = False, yes: Yes = False
-) -> None:
-    """Delete dead letters permanently."""
-    chosen = flags.filter(context)
-
-    async def work(session: Session) -> None:
-        chosen.check_scope("purge", allow_all=everything, hint=ALL_HINT)
-        outcome = await _confirm_and_run(session, chosen, "Permanently delete", yes, "purge_dlq")
-        session.out.result(
-            remarks.added({"purged": outcome.changed}, outcome.warnings),
-            f"Deleted {quantity(outcome.changed, 'dead letter')}.",
-        )
-
-    run_in_turn(context, work)
-
-
-async def _confirm_and_run(
-    session: Session,
-    chosen: DeadLetterFilter,
-    action: str,
-    yes: bool,
-    op_kind: str,
-    **spec: Any,
-) -> batch.Result:
-    """Ask for confirmation, then change the dead letters that were counted."""
-    session.if_interrupted = "Interrupted. Nothing was changed."
-    async with session.connection() as conn:
-        frozen = await service.frozen(conn, chosen)
-        total = await service.count_to_change(conn, frozen)
-        warnings = await remarks.about(conn, None, {"queue": spec.get("queue")})
-    if not yes and total:
-        session.out.warn(warnings)
-        confirm(session.out, f"{action} {quantity(total, 'dead letter')}?")
-    session.if_interrupted = (
-        "Interrupted. Some jobs were changed. Run the command again to continue."
-    )
-    settings = session.client.settings
-    with progress(session.out, action, total=total, unit="dead letter") as bar:
-        bulk = batch.Bulk(session.databases, settings, on_progress=bar.at, fleet=session.fleet)
-        return await bulk.run(op_kind, frozen.for_jobs(), spec)
 
 
 def _line(row: service.DeadLetter) -> Mapping[str, Any]:

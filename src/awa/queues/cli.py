@@ -1,4 +1,4 @@
-"""`awa queue …`: list, pause, resume, limit and drain queues."""
+"""`awa queue …`: list, pause, resume and limit queues."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from textwrap import shorten
@@ -6,9 +6,8 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from awa import batch, rules
+from awa import rules
 from awa.core.checks import check_queue
-from awa.core.db import run as statements
 from awa.core.query.advising import remarks
 from awa.core.units.formatting import format_span, limit_words, quantity, rate_words
 from awa.core.units.formatting import rate as jobs_per_s
@@ -16,10 +15,9 @@ from awa.core.units.rates import read_rate
 from awa.queues import fleet, outlook_words, service
 from awa.queues.outlook import Outlook
 from awa.queues.unused import unused_queues
-from awa.toolkit.cli.flags import Yes
-from awa.toolkit.cli.output import Column, Output, confirm, short_time
+from awa.toolkit.cli.output import Column, Output, short_time
 from awa.toolkit.cli.search import complete_queue
-from awa.toolkit.cli.session import Session, in_session, run, run_in_turn
+from awa.toolkit.cli.session import Session, in_session, run
 from awa.toolkit.cli.values import wrong
 
 app = typer.Typer(help="List, pause and limit queues.", no_args_is_help=True)
@@ -221,37 +219,6 @@ def _limits(max_running: str | None, rate: str | None) -> dict[str, Any]:
     elif rate is not None:
         changes["rate_limit"], changes["rate_period_seconds"] = read_rate(rate, field="rate")
     return changes
-
-
-@app.command("drain")
-def drain(
-    context: typer.Context,
-    queue: QueueName,
-    *,
-    yes: Yes = False,
-    reason: Annotated[str | None, typer.Option(help="The reason, stored with each job.")] = None,
-) -> None:
-    """Cancel all waiting jobs of a queue. Running jobs finish."""
-    run_in_turn(context, lambda session: _drain(session, queue, reason, yes=yes))
-
-
-async def _drain(session: Session, queue: str, reason: str | None, *, yes: bool) -> None:
-    session.if_interrupted = "Interrupted. Nothing was cancelled."
-    async with session.connection() as conn:
-        await service.require(conn, queue)
-        asked_at = None if yes else await statements.value(conn, "db/now")
-        session.out.warn(await batch.jobs_taken_from_queue(conn, queue, "cancellation"))
-    if not yes:
-        confirm(session.out, f"Cancel all waiting jobs of the queue {queue}?")
-    session.if_interrupted = (
-        "Interrupted. Some jobs were cancelled. Run the command again to continue."
-    )
-    bulk = batch.Bulk(session.databases, session.client.settings, fleet=session.fleet)
-    result = await service.drain(bulk, queue, reason, asked_at)
-    remarks.log(result.warnings)
-    words = f"Cancelled {quantity(result.changed, 'waiting job')} of the queue {queue}."
-    newer = " Jobs that arrived after the confirmation prompt were left out." if asked_at else ""
-    session.out.result({"queue": queue, "cancelled": result.changed}, words + newer)
 
 
 def _line(row: Mapping[str, Any]) -> dict[str, Any]:

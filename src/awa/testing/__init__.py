@@ -11,7 +11,6 @@ The versions for synchronous tests end with `_sync`. For test databases, use `py
 ["awa.testing.fixtures"]`.
 """
 
-from awa.core import deprecated as _deprecated
 from awa.testing.blocking import (
     assert_enqueued_sync,
     drain_sync,
@@ -24,8 +23,6 @@ from awa.testing.draining import DrainedTooMany, drain
 from awa.testing.eagerly import eager
 from awa.testing.enqueued import assert_enqueued
 from awa.testing.running import Following, Ran, run_job
-
-twin = _deprecated.renamed("awa.testing.twin", copy_client)
 
 __all__ = [
     "DrainedTooMany",
@@ -41,7 +38,6 @@ __all__ = [
     "reset_sync",
     "run_job",
     "run_job_sync",
-    "twin",
     "use_database",
     "use_database_sync",
 ]

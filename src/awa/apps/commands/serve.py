@@ -11,7 +11,6 @@ import typer
 
 from awa.core.callback import Signer
 from awa.core.db.migrate import wait_for_migration
-from awa.core.deprecated import warn_of_server_variables
 from awa.core.errors import invalid_field, nearest
 from awa.core.settings import Settings
 from awa.toolkit.cli.errors import Interrupted
@@ -123,7 +122,6 @@ async def _serve(out: Output, chosen: _Options, source: ClientBase | dict[str, s
     from awa.apps.server.serve import serve_until
     from awa.toolkit.http.tokens import temporary_token, tokens_from_environment
 
-    warn_of_server_variables()
     tokens = tokens_from_environment()
     has_login = bool(tokens) or chosen.authenticate is not None
     secret = None

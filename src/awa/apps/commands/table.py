@@ -70,7 +70,6 @@ def _load(name: str) -> Any:
     else:
         holder.command(name)(source)
     command = typer.main.get_group(holder).commands[name]
-    lazy.load("awa.apps.commands.former_spellings", "hide")(command, name)
     return help_page.use_for(command)
 
 

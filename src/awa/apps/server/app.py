@@ -110,7 +110,7 @@ def create_app(
     """Create the HTTP API and the web console as one ASGI application.
 
     Users need a token, or must be accepted by `authenticate`. With neither configured, nobody can
-    log in. The deprecated arguments `local_writes` and `session_secret` are ignored.
+    log in.
 
     Args:
         database: A connection pool, or a URL for which the application opens its own pool. For a

@@ -13,10 +13,10 @@ import typer
 
 from awa.batch.cli import dead_letter_option, operations
 from awa.batch.cli.bulk_options import options_of_kind, read_spec
-from awa.batch.cli.equivalent_command import command_name
+from awa.batch.cli.equivalent_command import KINDS_WITH_COMMAND, command_name
 from awa.batch.cli.flags import SubmitFlags, rare_option
 from awa.batch.cli.submit import preview_operation, read_filter, submit_operation
-from awa.batch.kinds import KINDS, Kind
+from awa.batch.kinds import Kind
 from awa.batch.selecting.plan import ParsedOperation
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.command import Command
@@ -130,9 +130,7 @@ def _spec(
     for option in options_of_kind(kind):
         if option.form == "time" and option.field in spec:
             moment = datetime.fromisoformat(spec[option.field]).astimezone()
-            out.say(
-                f"{option.names[0]} is {with_zone(moment, '%a %Y-%m-%d %H:%M:%S')}.", style="dim"
-            )
+            out.say(f"{option.name} is {with_zone(moment, '%a %Y-%m-%d %H:%M:%S')}.", style="dim")
     return spec
 
 
@@ -155,7 +153,7 @@ def _example(kind: type[Kind]) -> str:
     return f"$ {shlex.join(words)}"
 
 
-for _kind in sorted(KINDS.values(), key=lambda kind: kind.help_rank):
+for _kind in sorted(KINDS_WITH_COMMAND, key=lambda kind: kind.help_rank):
     _texts: dict[str, Any] = {"help": _help(_kind), "epilog": _example(_kind)}
     app.command(command_name(_kind.name), rich_help_panel="Change jobs", **_texts)(_command(_kind))
 for _panel, _commands in operations.PANELS.items():

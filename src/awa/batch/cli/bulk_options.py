@@ -25,7 +25,6 @@ _FRACTION: Final = re.compile(r"-?(0|[1-9][0-9]*)(?=[.eE])(\.[0-9]+)?([eE][-+]?[
 _MORE_PAIRS: Final = re.compile(r"[,\n]\s*[^\s=,]+\s*=")
 # `--queue` and `--kind` select jobs in other commands, so a destination is `--to`.
 _NAMES: Final = {"queue": "--to", "kind": "--to", "tags": "--tag"}
-_OLDER_NAMES: Final = {"run_at": "--at"}
 # The titles of these fields ask for seconds, but their options take a duration with a unit.
 _DURATION_TITLES: Final = {
     "shift_seconds": "Or delay by",
@@ -67,11 +66,10 @@ class SpecOption:
         return f"spec_{self.field}"
 
     @property
-    def names(self) -> list[str]:
-        """The option, and then its older spellings."""
-        first = _NAMES.get(self.field, f"--{self.field.removesuffix('_seconds')}")
-        names = [first, f"--{self.field}", _OLDER_NAMES.get(self.field, first)]
-        return list(dict.fromkeys(name.replace("_", "-") for name in names))
+    def name(self) -> str:
+        """The name of the option, such as `--run-at`."""
+        default = f"--{self.field.removesuffix('_seconds').replace('_', '-')}"
+        return _NAMES.get(self.field, default)
 
     def parameter(self, panel: str = "The change", note: str = "") -> inspect.Parameter:
         """Return the parameter for typer."""
@@ -80,7 +78,7 @@ class SpecOption:
         if self.required:
             sentences.append("Required.")
         option = typer.Option(
-            *self.names,
+            self.name,
             metavar=metavar,
             help=" ".join(filter(None, sentences)),
             autocompletion=complete_queue if self.field == "queue" else None,
@@ -95,7 +93,7 @@ class SpecOption:
 
     def read(self, option_value: Any, now: datetime) -> Any:
         """Return the value of the field. Raises ValidationError."""
-        name = self.names[0]
+        name = self.name
         if self.form not in {"boolean", "array", "names", "object"}:
             if len(set(option_value)) > 1:
                 raise wrong(
@@ -146,8 +144,8 @@ class SpecOption:
     def words(self, option_value: Any) -> list[str]:
         """Return the words of the command line for a result of `write`."""
         if self.form == "boolean":
-            return self.names[:1] if option_value else []
-        return [word for value in option_value for word in (self.names[0], str(value))]
+            return [self.name] if option_value else []
+        return [word for value in option_value for word in (self.name, str(value))]
 
 
 def read_spec(
@@ -160,8 +158,7 @@ def read_spec(
         if (value := option_values.get(option.key)) is not None and value is not False:
             spec[option.field] = option.read(value, now)
         elif option.required:
-            name = option.names[0]
-            raise wrong(name, f"missing option {name} ({option.title.lower()})")
+            raise wrong(option.name, f"missing option {option.name} ({option.title.lower()})")
     if spec.keys() == {"spread_seconds"} and "shift_seconds" in kind.model_fields:
         spec["shift_seconds"] = 0
     if reason is not None and "reason" in kind.model_fields:

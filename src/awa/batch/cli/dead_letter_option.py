@@ -66,7 +66,7 @@ def chosen_kind(kind: type[Kind], choice: str | None, option_values: dict[str, A
     letters = get(kind.for_dead_letters)
     for option in _only_in(kind, letters) if choice == "only" else _only_in(letters, kind):
         if option_values[option.key]:
-            name = option.names[0]
+            name = option.name
             problem = "doesn't apply to dead letters"
             raise wrong(
                 name, f"{name} {problem if choice == 'only' else 'needs --dead-letters only'}"

@@ -12,6 +12,7 @@ from awa.core.query.searching.filter_arguments import search_words
 
 # The kinds for dead letters are spelled as options of the kinds that skip them.
 _FOR_OTHERS: Final = {kind.for_dead_letters: name for name, kind in KINDS.items()}
+KINDS_WITH_COMMAND: Final = [kind for name, kind in KINDS.items() if name not in _FOR_OTHERS]
 
 
 def command_name(op_kind: str) -> str:

@@ -25,7 +25,6 @@ from awa.batch.counting import estimate
 from awa.batch.operation import FINAL_OPERATION_STATES
 from awa.batch.previewing.outline import jobs_to_change, with_fixed_search
 from awa.batch.records import chains
-from awa.batch.records.parts import has_nothing_to_undo
 from awa.batch.records.short_ids import short
 from awa.batch.records.undo_advice import UndoScope
 from awa.batch.rows import Preview
@@ -118,17 +117,16 @@ def undo(
     """Undo an operation, or only its jobs that match a search: preview, ask, and submit."""
     options = flags.options()
     search = read_filter(context, words, filter_)
-    is_move_back = context.info_name == "move-back"
-    again = Command.of("bulk", context.info_name or "undo", operation_id)
+    again = Command.of("bulk", "undo", operation_id)
     again = again.plus(*search_words(search.to_json()), *_given_options(context))
-    if not flags.yes and not only_preview and not is_move_back:
+    if not flags.yes and not only_preview:
         refuse_unattended(context, again.plus("--preview"))
-    selection = {"filter": search, "also_ran": also_ran or is_move_back}
+    selection = {"filter": search, "also_ran": also_ran}
 
     async def undo_one(session: Session, undone: UUID | str) -> None:
         preview: _Previewer = partial(_preview_undo, session, undone, selection, flags)
         submit = bound(session, undos.undo, undone, **selection, **options)
-        if search.given() or is_move_back:  # a search may be mistyped
+        if search.given():  # a search may be mistyped
             preview = partial(_unless_empty, session, preview)
         await confirm_and_submit(session, preview, submit, flags)
 
@@ -138,18 +136,13 @@ def undo(
             show_preview(session.out, preview, again, flags.max_jobs)
             return
         is_alone = flags.yes or flags.plan or flags.max_jobs
-        scope = UndoScope(search.to_json(), also_ran or is_move_back)
+        scope = UndoScope(search.to_json(), also_ran)
         earlier, later = ([], []) if is_alone else await _other_steps(session, operation_id, scope)
         await offer(session, earlier, "is an older part of the same change, so it comes first")
         if earlier:
             session.out.say(f"\nNext is operation {operation_id}.")
-        try:
-            with suppress(NothingToChange):
-                await undo_one(session, operation_id)
-        except Conflict as refused:
-            if not (is_move_back and has_nothing_to_undo(refused)):
-                raise
-            session.out.result({}, _NOTHING)  # scripts repeat it until it says so
+        with suppress(NothingToChange):
+            await undo_one(session, operation_id)
         await offer(session, later, "belongs to the same change")
 
     async def offer(session: Session, others: list[UUID], relation: str) -> None:

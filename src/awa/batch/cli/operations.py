@@ -79,9 +79,7 @@ async def items(
     ] = None,
     reason: Annotated[
         str | None,
-        typer.Option(
-            "--because", "--reason", metavar="CODE", help="Only for this cause, such as claimed."
-        ),
+        typer.Option("--because", metavar="CODE", help="Only for this cause, such as claimed."),
     ] = None,
     limit: Limit = 50,
     cursor: Cursor = None,
@@ -162,9 +160,7 @@ PANELS: Final[Mapping[str, Mapping[str, Callable[..., object]]]] = {
         "change": control.change,
         "stop": control.stop,
         "continue": next_steps.continue_operation,
-        "rest": next_steps.continue_operation,
         "undo": next_steps.undo,
-        "move-back": next_steps.undo,
         "approve": approvals.approve,
         "reject": approvals.reject,
         "submit-missing": submit_missing,
@@ -177,7 +173,8 @@ PANELS: Final[Mapping[str, Mapping[str, Callable[..., object]]]] = {
     },
 }
 # The commands that `awa batch-ops` names differently from `awa bulk`.
-_GENERAL_NAMES: Final = {"stop": "cancel", "freeze": "hold", "unfreeze": "release"}
+_GENERAL_NAMES: Final = {"stop": "cancel"}
+_ONLY_IN_BULK: Final = ("continue", "freeze", "unfreeze")
 
 general_app = typer.Typer(
     help="Change many jobs from a program. This is the general form of awa bulk. It takes the "
@@ -188,5 +185,5 @@ general_app.command("preview")(cli.preview)
 general_app.command("submit")(cli.submit)
 for _commands in PANELS.values():
     for _name, _function in _commands.items():
-        if _name != "continue":  # only `awa bulk` has this spelling
+        if _name not in _ONLY_IN_BULK:
             general_app.command(_GENERAL_NAMES.get(_name, _name))(_function)

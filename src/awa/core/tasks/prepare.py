@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeVar, Unpa
 
 import orjson
 
-from awa.core import context, deprecated, json, lazy
+from awa.core import context, json, lazy
 from awa.core.arguments.payload import (
     encode,
     encode_all,
@@ -73,9 +73,6 @@ class Draft(Generic[A]):
     def __init__(self, args: A, **options: Unpack[JobOptions]) -> None:
         object.__setattr__(self, "args", args)
         object.__setattr__(self, "options", options)
-
-
-deprecated.add_draft_fields(Draft)
 
 
 class Call(Draft[dict[str, Any]]):

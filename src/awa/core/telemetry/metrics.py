@@ -18,8 +18,6 @@ from opentelemetry import metrics as otel
 from prometheus_client.core import Metric
 from prometheus_client.registry import Collector
 
-from awa.core.deprecated import FORMER_METRICS
-
 registry: prometheus_client.CollectorRegistry = prometheus_client.CollectorRegistry(
     auto_describe=True
 )
@@ -108,9 +106,6 @@ class Counter:
     """A total that only increases. Its name ends with `_total`."""
 
     def __init__(self, name: str, about: str, labels: Sequence[str] = ()) -> None:
-        self._former: Counter | None = None
-        if former := FORMER_METRICS.get(name):
-            self._former = Counter(former[0], f"Deprecated: use {name}", former[1])
         self._prometheus = prometheus_client.Counter(name, about, labels, registry=registry)
         self._child = cache(self._prometheus.labels)
         _meter.create_observable_counter(name.removesuffix("_total"), [self._observe], "", about)
@@ -120,14 +115,10 @@ class Counter:
         if amount <= 0:
             return
         (self._child(*values) if values else self._prometheus).inc(amount)
-        if self._former:
-            self._former.add(amount, *values)
 
     def begin(self, *values: str) -> None:
         """Report these labels with 0. Prometheus can't see an increase from nothing to 1."""
         self._prometheus.labels(*values)
-        if self._former:
-            self._former.begin(*values)
 
     def _observe(self, _: otel.CallbackOptions) -> list[otel.Observation]:
         return _observations(self._prometheus)
@@ -161,9 +152,6 @@ class Gauge:
         self.name = name
         self._labels = tuple(labels)
         self._about = about
-        self._former: Gauge | None = None
-        if former := FORMER_METRICS.get(name):
-            self._former = Gauge(former[0], f"Deprecated: use {name}", former[1], across=across)
         _across[name] = across
         self._prometheus = prometheus_client.Gauge(name, about, labels, registry=registry)
         # The values that describe a database, by its name and their labels, and when each was set.
@@ -172,8 +160,6 @@ class Gauge:
 
     def set(self, value: float, *values: str) -> None:
         """Set the value, with a value for each label in order."""
-        if self._former:
-            self._former.set(value, *values)
         if captured := _captured.get():
             families, database = captured
             labels = dict(zip(self._labels, values, strict=True), database=database)
