@@ -110,10 +110,8 @@ def blocks(page: Path) -> list[Block]:
 
 
 def anchors(page: Path) -> set[str]:
-    """Return the anchors of a page's headings, and those kept for renamed headings."""
-    lines = _prose(page)
-    headings = {_anchor(found["title"]) for line in lines if (found := HEADING.match(line))}
-    return headings | set(re.findall(r'<a id="([\w-]+)"></a>', "\n".join(lines)))
+    """Return the anchors of a page's headings."""
+    return {_anchor(found["title"]) for line in _prose(page) if (found := HEADING.match(line))}
 
 
 def links(page: Path) -> list[str]:

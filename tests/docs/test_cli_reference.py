@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from awa.apps.commands import former_spellings
 from awa.toolkit.cli import errors
 from tests.conventions.walk import ROOT
 from tests.docs.commands import check_command
@@ -21,19 +20,6 @@ def test_all_exit_codes_are_documented() -> None:
     ]
     assert codes
     assert [code for code in codes if f"\n| {code} |" not in page] == []
-
-
-def test_guides_show_no_older_spellings() -> None:
-    """The upgrade guide may name them."""
-    guides = [ROOT / "README.md", *(ROOT / "docs/guide").glob("*.md")]
-    texts = {page.name: page.read_text() for page in guides if page.name != "upgrade.md"}
-    found = [
-        (name, old)
-        for name in texts
-        for old in former_spellings.COMMANDS
-        if f"awa {old}" in texts[name]
-    ]
-    assert found == []
 
 
 SHELL = [block for page in pages() for block in blocks(page) if block.language == "sh"]

@@ -57,7 +57,7 @@ def test_all_endpoints_are_described():
 
 
 def test_all_metrics_are_listed():
-    listed = text_of("docs/reference/events.md", "docs/guide/upgrade.md")
+    listed = text_of("docs/reference/events.md")
     assert set(re.findall(r"`(awa_\w+)", listed)) >= reference.all_metrics().keys()
 
 

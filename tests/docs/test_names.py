@@ -85,7 +85,6 @@ def unknown_names(text):
     ]
 
 
-@pytest.mark.filterwarnings("ignore::DeprecationWarning")  # the upgrade guide lists old names
 def test_names_in_the_manual_exist():
     missing = {
         (name_of(page), name)

@@ -9,16 +9,16 @@ from tests.docs.pages import pages, spans
 
 PAGE = "docs/reference/settings.md"
 CONTRIBUTING = "CONTRIBUTING.md"  # has the variables of the tests
-DEPRECATED = spans("docs/guide/upgrade.md") | spans("docs/reference/older-releases.md")
 VARIABLE = re.compile(r"\bAWA_[A-Z][A-Z_]*[A-Z]\b")
 
 
 def test_all_environment_variables_are_documented() -> None:
-    assert variables_in_code() - spans(PAGE) - spans(CONTRIBUTING) - DEPRECATED == set()
+    assert variables_in_code() - spans(PAGE) - spans(CONTRIBUTING) == set()
 
 
 def test_documented_environment_variables_exist() -> None:
-    named = {name for page in pages() for name in VARIABLE.findall(page.read_text())}
+    manual = [page for page in pages() if page.name != "CHANGELOG.md"]  # it lists removed names
+    named = {name for page in manual for name in VARIABLE.findall(page.read_text())}
     assert named - variables_in_code() == set()
 
 

@@ -1,2 +1,0 @@
--- The schema is in docs/internals/schema.sql.
--- This file exists because `awa doctor` of 0.7.0 and earlier names it.
