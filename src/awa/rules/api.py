@@ -73,7 +73,8 @@ class RuleRequest(RulePreviewRequest):
 
     reason: StrictStr | None = None
     expires_at: StrictStr | None = Field(
-        default=None, description=f"{_EXPIRY}; null: in 24 hours, never for a breaker or with per"
+        default=None,
+        description=f"{_EXPIRY}; null: never, but in 24 hours for an action that changes jobs",
     )
 
 

@@ -83,8 +83,8 @@ class NewRule:
         typer.Option(
             "--for",
             metavar="TIME",
-            help="When the rule expires: 2h, a time, or never. Default: 24h, and never for a "
-            "breaker or with --per.",
+            help="When the rule expires: 2h, a time, or never. Default: never, but 24h for a "
+            "rule that moves or cancels jobs, or sets their priority.",
         ),
     ] = None
     reason: Reason = None
@@ -181,7 +181,7 @@ def move(
     context: typer.Context,
     text: Search = "",
     *,
-    queue: Annotated[str, typer.Option("--to", "--queue", metavar="QUEUE", help="The new queue.")],
+    queue: Annotated[str, typer.Option("--to", metavar="QUEUE", help="The new queue.")],
     priority: Annotated[int | None, typer.Option(metavar="N", help="The new priority.")] = None,
     flags: NewRule,
 ) -> None:
@@ -195,9 +195,7 @@ def set_priority(
     context: typer.Context,
     text: Search = "",
     *,
-    priority: Annotated[
-        int, typer.Option("--priority", "--to", metavar="N", help="1 (first) to 4.")
-    ],
+    priority: Annotated[int, typer.Option(metavar="N", help="1 (first) to 4.")],
     flags: NewRule,
 ) -> None:
     """Give matching jobs another priority before they start."""

@@ -151,8 +151,8 @@ class RuleMethods(ClientBase):
                 Rules can't select by IDs, states, or fields about ended jobs.
             reason: Why you make this change. The timeline shows this text.
             expires_at: When the rule ends automatically: a time, a duration from now (a timedelta
-                or a text such as "2h"), or "never". The default is 24 hours from now, but "never"
-                for breakers and rules with `per`.
+                or a text such as "2h"), or "never". The default is "never", but 24 hours from now
+                for "move_queue", "set_priority" and "cancel".
             allow_all: Confirm that a missing or empty filter is meant to select every job.
 
         Returns:

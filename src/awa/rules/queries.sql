@@ -130,7 +130,7 @@ SELECT ARRAY(SELECT r.action FROM awa.active_rules r WHERE r.guards_up_to IS NUL
 -- index: the partial index of rules, deferred_jobs_held, batch_operations primary key
 -- bound: the active rules, and counted_max jobs of each
 -- params: queue and kind (null: any), counted_max
-SELECT r.id, r.action, r.spec, r.filter, r.reason, r.created_by, r.created_at, r.expires_at,
+SELECT r.id, r.action, r.spec, r.filter, r.reason, r.created_by, r.created_at, r.expires_at, r.name,
        h.held, h.held < %(counted_max)s AS held_is_exact, r.guards_up_to IS NOT NULL AS is_operation,
        EXISTS (SELECT FROM awa.batch_operations o
                 WHERE o.id = r.id AND o.waits_for ? 'warning') AS loses_jobs

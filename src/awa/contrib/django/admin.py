@@ -24,7 +24,6 @@ from django.urls import path, reverse
 from django.utils.timezone import get_current_timezone
 
 from awa.batch import headline, holds, kinds, preview_outline
-from awa.batch.advice import still_starting
 from awa.batch.fleet import may_hold
 from awa.batch.previewing.preview import preview
 from awa.batch.records.read import operations_page
@@ -166,9 +165,6 @@ class JobAdmin(_Pages):
             plan = _run(preview, *operation, plan_limits=Settings.from_env().plan_limits)
             can_hold = _can_hold(form.spec, plan["filter"])
             is_held = can_hold and _wants_hold(request, kind)
-            plan = still_starting.for_choice(
-                plan, is_held=is_held, remedy=still_starting.BY_CHECKBOX
-            )
             page |= {"can_hold": can_hold, "is_held": is_held}
             command = form.spec.command(plan["total_matched"])
             idempotency_key = uuid4()  # sending the form twice submits one operation

@@ -12,6 +12,7 @@ from awa.monitoring.findings import Finding, Severity
 
 # Leaves time to extend a hold before its jobs start.
 EXPIRING_S: Final = 15 * 60
+OLD_RULE_S: Final = 86_400
 
 
 def about_operations(facts: Mapping[str, Any]) -> Iterator[Finding]:
@@ -41,7 +42,8 @@ def _hold(hold: Row | None, now: datetime) -> Iterator[Finding]:
 def _rules(rules: list[Row], now: datetime) -> Iterator[Finding]:
     """Report each active rule, and each operation that holds jobs."""
     for rule in rules:
-        age = format_span((now - rule["created_at"]).total_seconds())
+        age_s = (now - rule["created_at"]).total_seconds()
+        age = format_span(age_s)
         reason = f" with the reason “{rule['reason']}”" if rule["reason"] else ""
         bound = "" if rule["held_is_exact"] else "at least "
         if rule["is_operation"]:
@@ -83,6 +85,24 @@ def _rules(rules: list[Row], now: datetime) -> Iterator[Finding]:
                 subject=str(rule["id"]),
                 rule_id=str(rule["id"]),
             )
+        elif age_s >= OLD_RULE_S and _is_temporary(rule):
+            yield Finding(
+                "rule_old",
+                Severity.WARNING,
+                f"A rule has been in force for more than a day: {rule['description']}",
+                f"{rule['created_by']} created it {age} ago{reason}.{held} It {expiry}.",
+                "End it if it is no longer needed. If it is permanent, declare it in code instead.",
+                str(Command.of("rule", "end", rule["id"])),
+                page="rules",
+                subject=str(rule["id"]),
+                rule_id=str(rule["id"]),
+            )
+
+
+def _is_temporary(rule: Row) -> bool:
+    """Return whether a rule looks like the response to an incident, which somebody must end."""
+    is_policy = rule["name"] is not None or "per" in rule["spec"]
+    return rule["action"] in ("hold", "limit") and not is_policy
 
 
 def _webhook(notice: Mapping[str, Any] | None) -> Iterator[Finding]:

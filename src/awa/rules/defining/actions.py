@@ -18,12 +18,14 @@ from awa.core.query.searching import search_text
 from awa.core.settings import Settings
 from awa.core.units.formatting import exact_span, exact_time, with_zone
 from awa.core.units.times import DURATION_EXAMPLES, InvalidTime, duration, read_time
-from awa.rules.defining.definitions import DEFAULT_LIFETIME, DEFINITIONS, Admitting, Hold, Holding
+from awa.rules.defining.definitions import DEFINITIONS, Admitting, Hold, Holding
 
 Expiry: TypeAlias = datetime | timedelta | Literal["never"] | str | None
 """When a rule ends by itself. None means the default of its action."""
 
 NEVER: Final = "never"
+# Only for the actions that change jobs. The expiry of any other rule would release its jobs.
+DEFAULT_LIFETIME: Final = timedelta(hours=24)
 LIFETIME_MAX: Final = timedelta(days=365_250)
 # Lists are short, because each claim compares its jobs with them. `awa.check_rule` has this limit.
 LIST_MAX_COUNT: Final = 100
@@ -111,7 +113,7 @@ class Rule:
     @property
     def lifetime(self) -> timedelta | None:
         """The time after which the rule expires by default. None means never."""
-        return self.spec.lifetime if isinstance(self.spec, Holding) else DEFAULT_LIFETIME
+        return None if isinstance(self.spec, Holding) else DEFAULT_LIFETIME
 
     @property
     def without_leader(self) -> str:
@@ -170,7 +172,7 @@ def describe(row: Mapping[str, Any]) -> str:
         return f"{str(row['action']).replace('_', ' ').capitalize()}: jobs that match its filter"
 
 
-def read_expiry(expiry: Expiry, default: timedelta | None = DEFAULT_LIFETIME) -> dict[str, Any]:
+def read_expiry(expiry: Expiry, default: timedelta | None = None) -> dict[str, Any]:
     """Return the parameters `expires_at` and `lifetime`, which are both None for "never"."""
     if isinstance(expiry, str):
         if expiry.strip().lower() == NEVER:
@@ -187,7 +189,7 @@ def read_expiry(expiry: Expiry, default: timedelta | None = DEFAULT_LIFETIME) ->
         raise invalid_field("expires_at", error.problem, hint=hint) from None
 
 
-def expiry_words(expiry: Expiry, default: timedelta | None = DEFAULT_LIFETIME) -> str:
+def expiry_words(expiry: Expiry, default: timedelta | None = None) -> str:
     """Repeat an expiry without rounding it: "for 110 s", "until …" or "until you end it"."""
     given = read_expiry(expiry, default)
     if given["lifetime"] is not None:

@@ -4,7 +4,6 @@ After a change, `make schema` renews the SQL.
 """
 
 from dataclasses import dataclass
-from datetime import timedelta
 from typing import Annotated, Any, ClassVar, Final, Self, TypeAlias
 
 from pydantic import Field, model_validator
@@ -15,7 +14,6 @@ from awa.core.pydantic_errors import checked_by
 from awa.core.query.rule_values import PER_EXAMPLES, check_per
 from awa.core.units.formatting import rate_words
 
-DEFAULT_LIFETIME: Final = timedelta(hours=24)
 LIMIT_MAX_JOBS: Final = 1_000_000
 
 Input: TypeAlias = tuple[str, str, str]
@@ -27,11 +25,6 @@ class Holding(Kind):
     """An action that holds jobs instead of changing them."""
 
     effect = Effect.TIMES
-
-    @property
-    def lifetime(self) -> timedelta | None:
-        """The time after which the rule expires by default. None means never."""
-        return DEFAULT_LIFETIME
 
 
 class Hold(Holding):
@@ -54,10 +47,6 @@ class Admitting(Holding):
 
     per: Per | None = None
     observe: bool | None = None
-
-    @property
-    def lifetime(self) -> timedelta | None:
-        return None
 
     def target(self) -> str:
         per = f" per {self.per}" if self.per else ""
@@ -95,10 +84,6 @@ class Limit(Admitting):
     def to_json(self) -> dict[str, Any]:
         """Return the spec. As for a queue, a rate is per second unless it has a period."""
         return ({"rate_period_seconds": 1.0} if self.rate_limit else {}) | super().to_json()
-
-    @property
-    def lifetime(self) -> timedelta | None:
-        return None if self.per else DEFAULT_LIFETIME
 
     def restriction(self) -> str:
         limits = [f"{self.max_running:,} at once"] if self.max_running else []

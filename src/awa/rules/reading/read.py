@@ -90,6 +90,7 @@ class StoredRule(RuleRow):
 class ActiveRule(RuleRow):
     """A rule in force, or the hold of the bulk operation with that id."""
 
+    name: str | None  # of a rule that is declared in code
     is_operation: bool
     loses_jobs: bool  # an earlier operation takes jobs out of this operation's hold
     held: int

@@ -26,7 +26,7 @@ $$;
 -- Creates a rule and returns its id. Claims obey it from the commit on. Call awa.confirm_rule
 -- afterwards to wait for those that are in flight.
 -- params: action, spec and filter; allow_all, which confirms an empty filter; a reason; the expiry
---         (null: in 24 hours, or never for a breaker and with `per`; 'infinity': never)
+--         (null: never, but in 24 hours for an action that changes jobs; 'infinity': never)
 CREATE OR REPLACE FUNCTION awa.create_rule(
     action text, spec jsonb, filter jsonb, allow_all boolean DEFAULT false,
     reason text DEFAULT NULL, expires_at timestamptz DEFAULT NULL) RETURNS uuid
@@ -45,8 +45,9 @@ BEGIN
     END IF;
     INSERT INTO awa.rules AS rule (action, spec, filter, reason, expires_at)
     VALUES (action, spec, filter, reason,
-            nullif(coalesce(expires_at, CASE WHEN action <> 'breaker' AND NOT spec ? 'per'
-                                             THEN clock_timestamp() + interval '24 hours' END),
+            nullif(coalesce(expires_at, (SELECT clock_timestamp() + interval '24 hours'
+                                           FROM awa.rule_actions traits
+                                          WHERE traits.action = action AND traits.changes_jobs)),
                    'infinity'))
     RETURNING rule.id INTO created;
     RETURN created;
