@@ -2,15 +2,9 @@
 
 import pytest
 
-from awa.batch.advice import whole
-from awa.batch.kinds.cancel import Cancel
-from awa.batch.previewing.outline import needing_consent, outline
 from awa.batch.previewing.preview import preview
 from awa.batch.running.runner import Runner
-from awa.batch.undoing.undo import preview_undo
 from awa.core.errors import ValidationError
-from awa.core.settings import Settings
-from awa.core.units.formatting import size
 from tests.batch.kit import Conn, add_jobs, add_scheduled, claim_jobs, operate
 
 
@@ -38,33 +32,6 @@ async def test_preview_returns_count_sample_breakdown_and_cost(conn: Conn) -> No
     assert seen["cost"] == "index"
     assert seen["filter"] == {"queue": "a", "tags_none": ["t"]}
     assert seen["requires_allow_all"] is False
-
-
-async def test_large_preview_names_the_size_and_the_retention_of_the_record(
-    conn: Conn, runner: Runner, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(whole, "LARGE_MIN_JOBS", 3)
-    kept = f"{Settings().batch_op_retention_days:g} days, unless"
-    change = ("add_tags", {"kind": "work"}, {"tags": ["x"]})
-    await add_jobs(conn, 2)
-    assert (await preview(conn, *change))["warnings"] == []
-    await add_jobs(conn, 1)
-    seen = await preview(conn, *change)
-    (note,) = outline(seen).remarks
-    assert all(part in note.text for part in ("380 bytes", size(3 * 380), kept))
-    assert seen["warnings"] == [note.text]
-    assert needing_consent(seen) == []
-    done = await operate(conn, runner, "add_tags", {"tags": ["x"]}, {"kind": "work"})
-    assert note.text in (await preview_undo(conn, done["id"]))["warnings"]
-
-
-async def test_preview_of_a_rule_does_not_name_the_size_of_a_record(
-    conn: Conn, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(whole, "LARGE_MIN_JOBS", 1)
-    await add_jobs(conn, 1)
-    seen = await preview(conn, "cancel", {"kind": "work"}, {}, rule=Cancel())
-    assert not any("bytes" in text for text in seen["warnings"])
 
 
 async def test_preview_counts_ineligible_jobs_by_state(conn: Conn) -> None:

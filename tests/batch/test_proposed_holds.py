@@ -1,4 +1,4 @@
-"""A confirmed cancellation holds its jobs, and other previews say that workers keep starting them."""
+"""A confirmed cancellation holds its jobs."""
 
 import asyncio
 import shlex
@@ -9,14 +9,11 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict
 
 from awa.batch import holds
-from awa.batch.advice.still_starting import ADVISES_HOLD, ADVISES_PAUSE, FACT
 from awa.batch.cli.hold_choice import NOTICE
-from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import preview_undo
 from awa.core.errors import ValidationError
 from awa.core.query.searching import search
-from tests.batch.kit import WORK, a_runtime, add_jobs, add_scheduled, claim_jobs, operate, value
+from tests.batch.kit import WORK, a_runtime, claim_jobs, operate, value
 from tests.fixtures.limits import limited_role
 from tests.fixtures.suggestions import suggested
 
@@ -62,93 +59,32 @@ def says(output, sentence):
     return sentence in " ".join(output.split())
 
 
-@pytest.mark.parametrize(
-    ("kind", "spec", "warns"),
-    [
-        ("cancel", {}, True),
-        ("dedupe", {"per": "arg:n"}, True),
-        ("erase", {}, True),
-        ("reschedule", {"shift_seconds": 60}, True),
-        ("edit_args", {"set": {"n": 2}}, True),
-        ("set_kind", {"kind": "new"}, True),
-        ("edit_args", {"set": {"n": 1}}, False),
-        ("reschedule", {"shift_seconds": -60}, False),
-        ("move_queue", {"queue": "slow"}, False),
-        ("add_tags", {"tags": ["a"]}, False),
-    ],
-)
-async def test_changes_that_stop_postpone_or_repair_get_the_warning(
-    conn, served, kind, spec, warns
-):
-    assert (ADVISES_HOLD in (await preview(conn, kind, WORK, spec))["warnings"]) is warns
-
-
-async def test_jobs_that_cannot_start_get_no_warning(conn, served, world):
-    async def warns(**job_filter):
-        return FACT in str((await preview(conn, "cancel", job_filter, {}))["warnings"])
-
-    await add_scheduled(conn, 1)
-    await add_jobs(conn, 1, queue="unserved")
-    assert not await warns(state="scheduled")
-    assert not await warns(queue="unserved")
-    hold = (
-        """INSERT INTO awa.rules (action, spec, filter) VALUES ('hold', '{}', '{"kind": "%s"}')"""
-    )
-    for statement, expected in {
-        "UPDATE awa.runtimes SET kinds = '{other}'": False,
-        hold % "work": False,
-        hold % "other": True,
-    }.items():
-        async with world.rolled_back():
-            await conn.execute(statement)
-            assert await warns(**WORK) is expected
-    await world.pause()
-    assert not await warns(**WORK)
-
-
-async def test_undo_that_stops_jobs_advises_a_pause(conn, served, runner):
-    await operate(conn, runner, "cancel", {}, WORK)
-    retry = await operate(conn, runner, "retry", {}, WORK)
-    assert ADVISES_PAUSE in (await preview_undo(conn, retry["id"]))["warnings"]
-
-
-async def test_python_and_http_warn_and_keep_their_default(served, client, api):
-    previewed = await client.bulk.cancel("kind:work", preview=True)
-    assert says(previewed["summary"], ADVISES_HOLD)
-    assert not (await client.bulk.submit(previewed))["hold_jobs"]
-    body = {"op_kind": "cancel", "filter": WORK}
-    assert ADVISES_HOLD in (await api.post("/api/batch-ops/preview", json=body)).json()["warnings"]
-    assert not (await api.post("/api/batch-ops", json=body)).json()["hold_jobs"]
-
-
 async def test_no_job_starts_after_a_confirmed_cancellation(conn, served, command, answering):
     answering("y")
     output = await command("bulk cancel kind:work")
     assert await claim_jobs(conn, "default", 3) == []
     assert says(output.partition("[y/N]")[0], NOTICE)
-    assert not says(output, FACT)
 
 
 @pytest.mark.parametrize(
-    ("words", "warning"),
+    ("words", "is_held"),
     [
-        ("cancel kind:work --no-hold-jobs", ADVISES_HOLD),
-        ("cancel kind:work --yes", ADVISES_HOLD),
-        ("cancel kind:work --not-before 2h", ADVISES_HOLD),
-        ("cancel kind:work --max-jobs 2", ADVISES_HOLD),
-        (f"cancel '{WITHOUT_HOLD}'", ADVISES_PAUSE),
-        ("reschedule kind:work --run-at 2h", ADVISES_HOLD),
-        ("cancel kind:work --max-jobs 2 --hold-jobs", None),
-        ("cancel kind:work --yes --hold-jobs", None),
+        ("cancel kind:work --no-hold-jobs", False),
+        ("cancel kind:work --yes", False),
+        ("cancel kind:work --not-before 2h", False),
+        ("cancel kind:work --max-jobs 2", False),
+        (f"cancel '{WITHOUT_HOLD}'", False),
+        ("reschedule kind:work --run-at 2h", False),
+        ("cancel kind:work --max-jobs 2 --hold-jobs", True),
+        ("cancel kind:work --yes --hold-jobs", True),
     ],
 )
 async def test_other_commands_hold_only_on_request(
-    conn, served, command, answering, *, words, warning
+    conn, served, command, answering, *, words, is_held
 ):
     answering("y")
     output = await command(f"bulk {words}")
-    assert await value(conn, HOLDS) is (warning is None)
-    assert says(output, warning) if warning else not says(output, FACT)
+    assert await value(conn, HOLDS) is is_held
     assert not says(output, NOTICE)
 
 
@@ -168,7 +104,7 @@ async def test_restricted_roles_hold_jobs_if_they_may(conn, served, bare, answer
         role = conninfo_to_dict(url)["user"]
         cancel = (bare, "--database-url", url, "bulk", "cancel", "kind:work -arg:n=5")
         await conn.execute("SELECT awa.grant_role(%s, 'viewer')", [role])
-        assert says((await asyncio.to_thread(*cancel, "--preview")).out, ADVISES_HOLD)
+        assert (await asyncio.to_thread(*cancel, "--preview")).code == 0
         await conn.execute("SELECT awa.grant_role(%s, 'operator')", [role])
         for is_held in (True, False):
             assert (await asyncio.to_thread(*cancel)).code == 0
@@ -216,22 +152,8 @@ async def test_suggested_cancellations_include_an_accepted_hold(conn, served, co
 async def test_continuation_keeps_its_hold_unless_it_is_turned_off(conn, served, command, runner):
     first = await operate(conn, runner, "cancel", {}, WORK, max_jobs=1, hold_jobs=True)
     again = f"bulk continue {first['id']}"
-    assert not says(await command(f"{again} --preview"), FACT)
     output = await command(f"{again} --preview --no-hold-jobs")
-    assert says(output, ADVISES_HOLD)
     await command(shlex.join([*suggested(output, "To submit"), "--yes"]))
-    assert await value(conn, HOLDS) is False
-
-
-async def test_console_warns_unless_its_checkbox_is_selected(conn, served, console):
-    page = await console.get("/operations/new", q="kind:work", op_kind="cancel", check="1")
-    assert (page.says(FACT), page.says("--hold-jobs")) == (False, True)
-    rename = {"op_kind": "set_kind", "set_kind.kind": "new"}
-    page = await console.get("/operations/new", q="kind:work", check="1", **rename)
-    assert (page.says(FACT), page.says("--hold-jobs")) == (True, False)
-    page = await console.get("/operations/new", q=WITHOUT_HOLD, op_kind="cancel", check="1")
-    assert page.says(ADVISES_PAUSE)
-    await console.submit(page, "/operations/new")
     assert await value(conn, HOLDS) is False
 
 

@@ -235,12 +235,6 @@ async def test_settings_of_a_queue_name_the_operation(client, taking, command, a
     assert naming(move, (await api.post("/api/queues/default/pause")).json())
 
 
-async def test_drain_names_the_operation_before_it_asks(taking, command, answering):
-    move, _ = await taking()
-    answering("n")
-    assert move["id"].hex[:8] in await command("queue drain default", code=4)
-
-
 async def test_slow_comparison_still_names_the_operation(conn, client, taking, monkeypatch):
     async def too_slow(*_):
         raise TooSlow("counting these jobs would take too long")

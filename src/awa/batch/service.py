@@ -10,7 +10,6 @@ from uuid import UUID
 
 from pydantic import Field
 
-from awa.batch.advice import still_starting
 from awa.batch.advice.general import with_limit
 from awa.batch.continuing.continuation import Continuation
 from awa.batch.controlling import approval_decisions, control
@@ -371,9 +370,6 @@ async def preview_missing(
         part["filter"] = operation["filter"]
         if masked_filter is not None:
             part.pop("unmatched", None)
-    preview = still_starting.for_choice(  # the parts take the option from the operation
-        preview, is_held=operation["hold_jobs"], remedy=None
-    )
     return with_limit(preview, parts.jobs_left(operation))
 
 

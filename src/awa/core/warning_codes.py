@@ -41,24 +41,18 @@ class Code(Enum):
     ROUTINE = auto()  # true of almost every such operation, and no reason to hesitate
     HANDLERS_GO_ON = auto()
     CONSEQUENCE = auto()
-    SAMPLED = auto()
     RELATIVES = auto()
     SEVERAL_TICKS = auto()
     LIFTED_SETTING = auto()
     TARGET_QUEUE = auto()
-    RECORD_SIZE = auto()
 
     # When the operation runs
-    ADVISES_HOLD = auto()
-    ADVISES_PAUSE = auto()
-    JOBS_BEHIND = auto()
     OVERLAP = auto()
     JOBS_TAKEN = auto()
     TURN_TO_CHOOSE = auto()
     HOLD_DECIDES_TURN = auto()
     FREEZE = auto()
     APPROVAL = auto()
-    OLDER_LEADER = auto()
 
     # Undos and continuations
     OTHER_STEPS = auto()

@@ -166,7 +166,6 @@ async def test_count_from_a_sample_says_so(world, monkeypatch):
     (warning,) = seen["consequences"]
     assert (warning["is_estimate"], "about" in warning["text"]) == (True, True)
     assert 600 < warning["jobs"] <= 1_000
-    assert any("in a sample" in text for text in seen["warnings"])
 
 
 async def test_fleet_adds_up_the_jobs_of_a_warning(two):

@@ -18,7 +18,6 @@ from awa.apps.demo.demo_output import DemoOutput
 from awa.apps.demo.load import FLOOD, PACE_VARIABLE, QUEUE, URGENT_KINDS, Plan, deliveries, jobs
 from awa.apps.demo.processes import Children
 from awa.batch import holds
-from awa.batch.advice import still_starting
 from awa.batch.cli.preview import preview_page
 from awa.batch.cli.render import result_page
 from awa.batch.operation import FINAL_OPERATION_STATES
@@ -105,7 +104,6 @@ class Demo:
         self._stage.command(f"{command} --preview")
         async with self._client.connection() as conn:
             preview = await previews.preview(conn, "move_queue", job_filter, spec)
-        preview = still_starting.for_choice(preview, is_held=True)
         brief = preview | {"sample": [], "breakdown": {"priority": {}}}
         self._stage.page({"preview": preview}, preview_page(brief))
         self._stage.command(f"{command} --yes --watch")

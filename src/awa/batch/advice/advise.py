@@ -7,14 +7,11 @@ from functools import partial
 from awa.batch.advice import (
     already_cancelled,
     general,
-    jobs_behind,
     not_waiting,
-    older_leader,
     overlaps,
     relatives,
     running_jobs,
     still_open,
-    still_starting,
 )
 from awa.batch.advice.part import Advice
 from awa.batch.counting.searching import Selection
@@ -45,9 +42,6 @@ async def advise(
     async with jobs.reading(conn, max_ms, "nothing was changed"):
         warnings = coded(Code.EFFECT_OF_KIND, await findings()) if findings else []
         warnings += await general.about_ticks(conn, change, jobs)
-        warnings += await older_leader.warnings(conn, change, jobs)
-        of_workers = await still_starting.warning(conn, change, jobs, counted.changing)
-        has_jobs_behind = await jobs_behind.would_start(conn, change, counted.changing)
     if not change.is_rule:
         warnings += await general.about_freeze(conn)
     rivals, of_overlaps = await overlaps.compare(conn, change, jobs, priority)
@@ -56,7 +50,7 @@ async def advise(
     new_queues = [summary["spec"].get("queue"), *(move["to_queue"] for move in summary["moves"])]
     new_kinds = {summary["spec"].get("kind") or group["kind"] for group in counted.changing}
     of_queues = await general.about_queues(conn, new_queues, new_kinds)
-    return Advice(of_overlaps + warnings, of_queues, of_workers, has_jobs_behind, rivals)
+    return Advice(of_overlaps + warnings, of_queues, rivals)
 
 
 async def advise_on_search(

@@ -3,16 +3,13 @@
 from collections.abc import Iterable
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Final
 
 from awa.batch.consequences.change import Applied, Change
 from awa.batch.kinds.effects import Effect
 from awa.batch.rows import Consequence, Preview
 from awa.batch.selecting.consequence_counts import Counted
 from awa.core.units.formatting import quantity
-from awa.core.warning_codes import Code, Coded, coded
-
-_SAMPLED: Final = "There are so many jobs that their rules and keys were checked in a sample."
+from awa.core.warning_codes import Code, coded
 
 
 def added_to(preview: Preview, change: Change, counted: Iterable[Counted]) -> Preview:
@@ -20,8 +17,6 @@ def added_to(preview: Preview, change: Change, counted: Iterable[Counted]) -> Pr
     cases = _added_up(counted)
     consequences = [_consequence(change, case) for case in cases if case.jobs]
     warnings = as_warnings(consequences)
-    if any(case.is_estimate for case in cases):
-        warnings.append(Coded(Code.SAMPLED, _SAMPLED))
     return preview | {"consequences": consequences, "warnings": warnings + preview["warnings"]}
 
 

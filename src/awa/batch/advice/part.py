@@ -17,10 +17,6 @@ class Advice:
     """The warnings whose numbers can't be added to the numbers of other databases."""
     of_queues: Sequence[str]
     """Why the jobs would wait in their new queues."""
-    of_workers: str | None
-    """The warning that workers keep starting the jobs."""
-    has_jobs_behind: bool
-    """True if a hold would let other jobs start, which wait behind these."""
     rivals: Sequence[Rival]
     """The operations that a cancellation could overtake. Each has a warning in `findings`."""
     of_kind: Sequence[str] = ()

@@ -1,21 +1,15 @@
 """Merge the warnings of the databases, and add those about the whole of a preview."""
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import Final
 
-from awa.batch.advice import approvals, consequence_words, move_words, still_starting
+from awa.batch.advice import approvals, consequence_words, move_words
 from awa.batch.advice.part import Part
 from awa.batch.rows import Preview
 from awa.batch.selecting import unchecked
 from awa.core.fleet.gather import as_only
 from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
-from awa.core.units.formatting import quantity, size
 from awa.core.warning_codes import Code, Coded, coded, without
-
-LARGE_MIN_JOBS: Final = 100_000
-# An item with its index entry, and the room that its page keeps free for the update.
-ITEM_BYTES: Final = 380
 
 
 def with_warnings(
@@ -23,7 +17,6 @@ def with_warnings(
     parts: Mapping[str, Part],
     search: JobFilter | None,
     search_remarks: Sequence[str],
-    max_jobs: int | None,
 ) -> Preview:
     """Return the sum of these parts with the warnings that every preview gets."""
     for name, of_database in summary.get("databases", {}).items():
@@ -40,9 +33,6 @@ def with_warnings(
         warnings = without(warnings, Code.LARGE_ARGS)
     are_held = any(part.counted.change.spec.name == "hold" for part in parts.values())
     warnings += unchecked.warnings(summary["unchecked"], are_held=are_held)
-    is_limited = max_jobs is not None and max_jobs < summary["total_matched"]
-    advice = [part.advice for part in parts.values()]
-    warnings += still_starting.added_up(advice, is_limited=is_limited)
     return summary | {"warnings": warnings + summary["warnings"]}
 
 
@@ -52,21 +42,10 @@ def _in_words(summary: Preview, parts: Mapping[str, Part]) -> Preview:
     warnings += dict.fromkeys(text for part in parts.values() for text in part.advice.of_kind)
     warnings += remarks.by_database({name: part.advice.findings for name, part in parts.items()})
     change = next(iter(parts.values())).counted.change
-    if summary["total_matched"] >= LARGE_MIN_JOBS and not change.is_rule:
-        warnings.append(Coded(Code.RECORD_SIZE, _record_size(summary["total_matched"])))
     if uncounted := summary["uncounted_states"]:
         warnings.append(Coded(Code.UNCOUNTED_STATES, _not_counted(uncounted)))
     cases = [case for part in parts.values() for case in part.counted.cases]
     return consequence_words.added_to(summary | {"warnings": warnings}, change, cases)
-
-
-def _record_size(jobs: int) -> str:
-    """Say how much space the items of an operation take. Only the leader knows for how long."""
-    return (
-        f"The operation's record takes about {ITEM_BYTES} bytes for each job, or "
-        f"{size(jobs * ITEM_BYTES)} for {quantity(jobs)}. It is kept for 90 days, unless the "
-        "leader has another AWA_BATCH_OP_RETENTION_DAYS."
-    )
 
 
 def _not_counted(uncounted: Collection[str]) -> str:

@@ -12,7 +12,6 @@ import orjson
 import typer
 
 from awa.batch import holds, kinds, service, wording
-from awa.batch.advice import still_starting
 from awa.batch.advice.general import with_limit
 from awa.batch.cli.equivalent_command import bulk_words
 from awa.batch.cli.flags import All, Flags, SubmitFlags
@@ -111,7 +110,6 @@ async def show_operation(
     save_unmatched(context, session.out, summary)
     hold = HoldChoice.of(operation.spec.name, context.params)
     await hold.review(session, summary)
-    summary = still_starting.for_choice(summary, is_held=hold.is_requested)
     summary = estimate.within_limits(summary, context.params)
     command = submit_command(context, operation, summary["spec"])
     if hold.is_proposed:
@@ -206,8 +204,7 @@ async def submit_one(
         if after is None and not declined:
             save_unmatched(context, session.out, summary)
         await hold.review(session, summary)
-        summary = estimate.within_limits(summary, flags.options())
-        return still_starting.for_choice(summary, is_held=hold.is_held)
+        return estimate.within_limits(summary, flags.options())
 
     if context.params.get("unmatched") and flags.yes and flags.plan and session.out.as_json:
         await preview()  # only to write the file of --unmatched

@@ -11,7 +11,6 @@ from typing import Any, Unpack, cast
 from uuid import UUID
 
 from awa.batch import holds, wording
-from awa.batch.advice import still_starting
 from awa.batch.advice.approvals import with_approval
 from awa.batch.advice.part import Part
 from awa.batch.counting import estimate
@@ -187,7 +186,6 @@ async def preview_continuation(
     if priority := options.get("priority"):
         limits["priority"] = priority
     preview = await continuation.preview(target, max_jobs=options.get("max_jobs"), **limits)
-    preview = still_starting.for_choice(preview, is_held=bool(options.get("hold_jobs")))
     description = wording.continuation(
         continuation.operation["id"], options, in_fleet="databases" in preview
     )

@@ -14,7 +14,6 @@ from uuid import UUID
 from fastapi import Request, Response
 
 from awa.batch import fleet, service, wording
-from awa.batch.advice import still_starting
 from awa.batch.api.operations import confirmed, options_of
 from awa.batch.cli.equivalent_command import bulk_words
 from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
@@ -75,12 +74,8 @@ class Check:
     """True if the page has the form that asks about the `rivals`."""
 
     def with_hold(self, is_wanted: bool) -> "Check":
-        """Return the check with the checkbox in this state, and the warnings that follow."""
-        is_held = is_wanted and self.can_hold
-        preview = still_starting.for_choice(
-            self.preview, is_held=is_held, remedy=still_starting.BY_CHECKBOX
-        )
-        return replace(self, preview=preview, is_held=is_held)
+        """Return the check with the checkbox in this state."""
+        return replace(self, is_held=is_wanted and self.can_hold)
 
     @property
     def outline(self) -> Outline:

@@ -30,7 +30,7 @@ _SHOWN_APART: Final = (
     Code.UNCOUNTED_STATES,
 )
 # Operators stop reading a box of warnings that is never empty.
-_REMARKS: Final = (Code.ROUTINE, Code.SAMPLED, Code.RECORD_SIZE)
+_REMARKS: Final = (Code.ROUTINE,)
 
 
 @dataclass(frozen=True, slots=True)

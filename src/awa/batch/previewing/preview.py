@@ -152,7 +152,7 @@ async def whole_preview(
     summary = added_up(counted, gathered.unreachable)
 
     parts = {name: Part(counted[name], part.advice) for name, part in parts.items()}
-    summary = whole.with_warnings(summary, parts, search, name_check.remarks, max_jobs)
+    summary = whole.with_warnings(summary, parts, search, name_check.remarks)
     if is_fleet(databases) and not is_subset:
         unlisted = await general.about_unlisted_databases(databases, summary)
         summary["warnings"] = unlisted + summary["warnings"]
