@@ -1,0 +1,1 @@
+-- The keys by which a rule can split jobs, and the check that its `per` is one of them.
