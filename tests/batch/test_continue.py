@@ -83,7 +83,6 @@ async def test_every_interface_keeps_the_options(conn, begun, *, client, api, co
         lambda: client.continue_batch_operation(begun["id"], reason=None),
         lambda: api.post(f"/api/batch-ops/{begun['id']}/continue"),
         lambda: command(f"bulk continue {begun['id']} --yes"),
-        lambda: command(f"bulk rest {begun['id']} --yes"),
         by_console,
     ):
         await submitting()

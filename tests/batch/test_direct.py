@@ -1,6 +1,7 @@
 """A drain is an operation that its caller waits for, and runs if there is no leader."""
 
 import asyncio
+from unittest.mock import patch
 
 import pytest
 
@@ -11,6 +12,7 @@ from awa.batch.submitting.submit import submit
 from awa.core.db.pool import Pool
 from awa.core.errors import Conflict
 from awa.core.settings import Settings
+from awa.core.support.waiting import Backoff
 from awa.queues.service import drain
 from tests.batch.kit import (
     Conn,
@@ -28,11 +30,17 @@ from tests.batch.kit import (
 
 async def started(pool: Pool) -> asyncio.Task[Result]:
     """Start a drain, and return after it has polled the operation three times."""
-    looks: asyncio.Queue[int] = asyncio.Queue()
-    bulk = Bulk(pool, Settings(), on_progress=looks.put_nowait)
-    task = asyncio.create_task(drain(bulk, "default"))
-    for _ in range(3):
-        await looks.get()
+    polls: asyncio.Queue[None] = asyncio.Queue()
+
+    class CountedBackoff(Backoff):
+        def advance(self) -> float:
+            polls.put_nowait(None)
+            return super().advance()
+
+    with patch("awa.batch.direct.Backoff", CountedBackoff):
+        task = asyncio.create_task(drain(Bulk(pool, Settings()), "default"))
+        for _ in range(3):
+            await polls.get()
     return task
 
 

@@ -43,9 +43,8 @@ async def test_jobs_that_an_undo_skips_can_be_moved_back(conn, runner, world, co
     undone = await undo(conn, moved)
     await run_to_end(runner)
     assert offer in (await command(f"bulk show {undone['id']}")).out
-    await command(f"bulk move-back {moved} --yes")
+    assert (await command(f"{offer} --yes")).code == 0
     await run_to_end(runner)
-    assert (await command(f"bulk move-back {moved} --yes")).code == 0
     assert await jobs_by(conn, "queue") == {"a": 2, "b": 1, "slow": 1}
 
 

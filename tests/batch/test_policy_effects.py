@@ -1,16 +1,20 @@
 """An approval policy covers the effects of the kinds that it names, and counts a command once."""
 
 import json
+from contextlib import suppress
+from datetime import UTC, datetime
 
 import pytest
 
 import awa as api
+from awa.batch import Bulk
 from awa.batch.gates import approval
 from awa.batch.kinds import KINDS
 from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import preview_undo, undo
 from awa.dead_letters import service as dead_letters
+from awa.queues.service import drain
 from tests.batch.kinds.states import end
 from tests.batch.kit import add_jobs, operate, run_to_end, value
 
@@ -122,21 +126,26 @@ async def test_console_counts_dead_letters_with_the_retry_that_led_to_them(conn,
 
 
 @pytest.mark.usefixtures("failed")
-def test_repeated_purge_names_its_request_unless_it_selects_less(awa, rows):
+def test_repeated_purge_names_its_request_unless_it_selects_less(awa, rows, database_url):
     assert "dead letters" in awa("bulk", "policy", "--op-kind", "discard").out
-    first, second = (awa("dlq", "purge", "--queue", "kept", "--yes") for _ in range(2))
-    assert (first.code, second.code, rows(STATES)) == (4, 4, [("purge_dlq", "requested")])
-    assert "earlier request" in second.err
-    awa("dlq", "purge", "--queue", "kept", "--before", "7d", "--yes")
+    with api.Client(database_url) as client:
+        for _ in range(2):
+            with pytest.raises(api.Conflict) as refused:
+                client.purge_dlq(queue="kept")
+        assert rows(STATES) == [("purge_dlq", "requested")]
+        assert "earlier request" in refused.value.hint
+        with suppress(api.Conflict):
+            client.purge_dlq(queue="kept", before=datetime(2020, 1, 1, tzinfo=UTC))
     assert len(rows(STATES)) == 2
 
 
-def test_repeated_drain_at_a_terminal_names_its_request(awa, rows, answering):
-    rows("SELECT awa.enqueue('k', '{}', 'mail')")
-    awa("bulk", "policy", "--op-kind", "drain")
-    answering("y", "y")
-    assert [awa("queue", "drain", "mail").code for _ in range(2)] == [4, 4]
-    assert rows(STATES) == [("cancel", "requested")]
+async def test_repeated_confirmed_drain_names_its_request(conn, client):
+    await add_jobs(conn, 1)
+    await client.set_approval_policy(kinds=["drain"])
+    for _ in range(2):
+        with pytest.raises(api.Conflict, match="waits for an approval"):
+            await drain(Bulk(client.pool, client.settings), "default", before=datetime.now(UTC))
+    assert await (await conn.execute(STATES)).fetchall() == [("cancel", "requested")]
 
 
 async def test_breaker_is_allowed_under_a_threshold(client):

@@ -151,16 +151,15 @@ async def test_also_ran_reports_the_running_jobs(conn, runner, world, command, u
     )
 
 
-async def test_move_back_can_follow_an_active_undo(conn, runner, world, command):
+async def test_undo_of_jobs_that_ran_can_follow_an_active_undo(conn, runner, world, command):
     await add_jobs(conn, 4)
     move = (await operate(conn, runner, "move_queue", SLOW, WORK))["id"]
     await world.finish(await world.claim(1, "slow"))
     await world.finish(await world.claim(1, "slow"), "retried", delay_s=600.0)
     await undo(conn, move)
-    await command(f"bulk move-back {move} --yes")
+    await command(f"bulk undo {move} --also-ran --yes")
     await run_to_end(runner)
     assert await jobs_by(conn, "queue") == {"default": 3, "slow": 1}
-    assert "nothing to change" in await command(f"bulk move-back {move} --yes")
 
 
 async def test_advice_about_jobs_between_attempts_selects_no_ended_job(conn, world, command):

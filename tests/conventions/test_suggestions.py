@@ -8,7 +8,7 @@ from awa.batch.cli.equivalent_command import command_name
 from awa.batch.kinds import KINDS
 from tests.conventions.walk import SOURCE, files
 
-CHANGES = "|".join([*map(command_name, KINDS), "undo", "move-back", "continue", "submit-missing"])
+CHANGES = "|".join([*map(command_name, KINDS), "undo", "continue", "submit-missing"])
 # A text with a value filled in, the words of a command, or a function that spells one.
 SUGGESTION = re.compile(
     rf"awa bulk (?:{CHANGES}) \S*\{{|'bulk', (?:'(?:{CHANGES})'|\*)|\b(?:bulk|command)_words\("

@@ -13,7 +13,7 @@ from typing import Any, cast
 
 import httpx
 import typer
-from psycopg import AsyncConnection, connect
+from psycopg import AsyncConnection
 from psycopg.conninfo import conninfo_to_dict
 
 from awa.apps.commands.main import app as cli
@@ -126,9 +126,6 @@ def command_output(url: str, seen: ExampleData) -> Iterator[str]:
     """Yield the output of commands on the example data, and their errors for invalid input."""
     user = re.compile(rf"\b{re.escape(str(conninfo_to_dict(url)['user']))}\b")
     for line in [*commands(seen), *(("enqueue", *options) for options, _ in WRONG_JOBS)]:
-        if line[:2] == ("dlq", "retry"):  # would wait for the example's leader, which doesn't run
-            with connect(url) as conn:
-                conn.execute("DELETE FROM awa.leases")
         output = io.StringIO()
         with redirect_stdout(output), redirect_stderr(output):
             code = main(["--database-url", url, *line])

@@ -182,7 +182,7 @@ def test_filter_file_may_use_other_case_and_is_named_in_errors(save, awa):
 
 def test_second_filter_does_not_replace_the_first(bare):
     assert bare(*CANCEL, '{"queue": "a"}', '--filter={"kind": "b"}').code == 2
-    assert bare("dlq", "purge", "--queue", "a", "--queue", "b", "--yes").code == 2
+    assert bare("dlq", "list", "--queue", "a", "--queue", "b").code == 2
 
 
 def test_pipe_and_file_are_both_enqueued_and_repeated(save, awa, rows, monkeypatch):

@@ -15,7 +15,6 @@ from typing import Any
 import pytest
 import yaml
 
-from awa.apps.commands import former_spellings
 from awa.core.telemetry.metrics import _across, registry
 from tests.conventions.walk import ROOT
 from tests.docs.pages import text_of
@@ -92,11 +91,6 @@ def test_only_problems_and_missing_processes_page() -> None:
         "awa_maintenance_running",
         "awa_worker_processes_replaced_total",
     }
-
-
-def test_alerts_suggest_no_older_command() -> None:
-    advice = " ".join(rule["annotations"]["description"] for rule in rules())
-    assert [command for command in former_spellings.COMMANDS if f"awa {command}" in advice] == []
 
 
 def test_alerts_name_the_cause_and_use_existing_labels() -> None:

@@ -60,7 +60,6 @@ def parameters_of(thing: Any) -> set[str]:
     if is_typeddict(thing):
         return set(thing.__annotations__)
     names = set()
-    # Unwrapping leaves out the deprecated parameters that a wrapper accepts and ignores.
     for name, parameter in signature_of(inspect.unwrap(thing)).parameters.items():
         if unpacked := re.search(r"Unpack\[([\w.]+)", str(parameter.annotation)):
             namespace = vars(sys.modules[inspect.unwrap(thing).__module__])

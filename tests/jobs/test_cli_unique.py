@@ -5,7 +5,6 @@ import re
 from pathlib import Path
 
 import pytest
-from psycopg import AsyncConnection
 
 from tests.fixtures.commands import Awa
 from tests.fixtures.engine import World
@@ -148,21 +147,3 @@ def test_invalid_unique_options_are_rejected(
     refused = awa("--json", *options)
     assert refused.code == 2
     assert value in refused.error["message"]
-
-
-def test_retry_reports_dead_letters_whose_keys_are_taken(awa: Awa, database_url: str) -> None:
-    async def create_data() -> int:
-        async with await AsyncConnection.connect(database_url, autocommit=True) as conn:
-            world = await World.on(conn)
-            await conn.execute(
-                "INSERT INTO awa.queue_meta (queue, dlq_enabled) VALUES ('default', true)"
-            )
-            await world.enqueue_unique()
-            await world.enqueue()
-            await world.finish(await world.claim(), "failed")
-            return await world.enqueue_unique()
-
-    asyncio.run(create_data())
-    done = awa("--json", "dlq", "retry", "--all", "--yes").document
-    assert done == {"retried": 1, "kept": 1}
-    assert re.findall(r"\d+", awa("dlq", "retry", "--all", "--yes").out) == ["0", "1"]

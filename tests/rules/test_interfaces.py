@@ -14,7 +14,9 @@ HOLD = {"action": "hold", "filter": {"kind": "k"}}
 
 
 async def test_rule_has_an_author_a_reason_and_an_expiry(client):
-    rule = await client.create_rule("hold", {}, {"kind": "k"}, reason="bad deploy")
+    rule = await client.create_rule(
+        "hold", {}, {"kind": "k"}, reason="bad deploy", expires_at="24h"
+    )
     assert (rule["created_by"], rule["reason"], rule["state"]) == (
         "postgres",
         "bad deploy",
@@ -161,7 +163,7 @@ def test_command_line_holds_lists_and_releases(awa, rows):
     [
         (("limit", "--rate", "100/min"), {"rate_limit": 100, "rate_period_seconds": 60}),
         (("move", "--to", "slow"), {"queue": "slow"}),
-        (("set-priority", "--to", "4"), {"priority": 4}),
+        (("set-priority", "--priority", "4"), {"priority": 4}),
         (("cancel", "--reason", "spam"), {"reason": "spam"}),
     ],
 )

@@ -121,7 +121,7 @@ def test_invalid_options_of_enqueue_are_rejected(
         ("job", "list", "--state", "sleeping"),
         ("job", "list", "--limit", "0"),
         ("queue", "pause", ""),
-        ("queue", "drain", LONG, "--yes"),
+        ("queue", "pause", LONG),
         ("batch-ops", "show", "7"),
         ("batch-ops", "list", "--state", "sleeping"),
         ("batch-ops", "list", "--cursor", "nonsense"),
@@ -184,7 +184,7 @@ def test_not_found_has_exit_code_3(awa: Awa, arguments: tuple[str, ...]) -> None
     [
         ("batch-ops", "submit", *RAISE, "--all"),
         ("batch-ops", "purge", "--before", "2026-01-01"),
-        ("queue", "drain", "default"),
+        ("bulk", "cancel", "queue:default"),
     ],
 )
 def test_without_a_terminal_confirmation_is_refused(

@@ -97,18 +97,14 @@ def test_single_job_can_be_cancelled_retried_and_changed(awa: Awa) -> None:
     assert awa("--json", "job", "retry", job).document["state"] == "available"
 
 
-def test_unknown_queue_can_be_paused_but_not_drained(awa: Awa) -> None:
-    drained = awa("queue", "drain", "maill", "--yes")
-    assert (drained.code, "no queue 'maill'" in drained.err) == (3, True)
+def test_unknown_queue_can_be_paused(awa: Awa) -> None:
     paused = awa("queue", "pause", "maill")
     assert (paused.code, " is new." in paused.out) == (0, True)
     add(awa, "--queue", "mail")
     assert awa("queue", "pause", "mail").out == "The queue mail is paused.\n"
-    assert awa("queue", "drain", "mail", "--yes").code == 0
-    assert awa("queue", "drain", "mail", "--yes").code == 0  # empty, but known
 
 
-def test_queues_are_paused_resumed_counted_and_drained(awa: Awa) -> None:
+def test_queues_are_paused_resumed_and_counted(awa: Awa) -> None:
     for _ in range(3):
         add(awa, "--queue", "mail")
     assert awa("queue", "pause", "mail", "--by", "ann", "--reason", "outage").code == 0
@@ -120,9 +116,6 @@ def test_queues_are_paused_resumed_counted_and_drained(awa: Awa) -> None:
     ]
     assert awa("queue", "resume", "mail").code == 0
     assert "paused" not in awa("queue", "list").out.splitlines()[1]
-    assert awa("--json", "queue", "drain", "mail", "--yes").document["cancelled"] == 3
-    (row,) = awa("--json", "queue", "list").document["items"]
-    assert (row["queue"], row["available"], row["cancelled"]) == ("mail", 0, 3)
 
 
 def test_migrate_reports_its_changes_and_can_be_repeated(
@@ -212,11 +205,3 @@ def test_enqueue_accepts_a_concurrency_key(awa: Awa, rows: Rows) -> None:
     add(awa, "--concurrency-key", "tenant-7", "--concurrency-limit", "2")
     assert rows("SELECT key, place FROM awa.concurrency_admissions") == [("tenant-7", 1)]
     assert awa("enqueue", "--kind", "send", "--concurrency-limit", "2").code == 2
-
-
-def test_drain_leaves_out_the_jobs_that_arrive_during_the_question(awa, rows, monkeypatch):
-    enqueue = "SELECT awa.enqueue('send', '{}', 'mail')"
-    rows(enqueue)
-    monkeypatch.setattr("awa.queues.cli.confirm", lambda *_: rows(enqueue))
-    assert "left out" in awa("queue", "drain", "mail").out
-    assert rows("SELECT state FROM awa.jobs ORDER BY id") == [("cancelled",), ("available",)]

@@ -59,13 +59,13 @@ def test_unreachable_database_is_reported_and_others_are_served(
 ) -> None:
     with two.down("eu"):
         paused, doctor = bare("--json", "queue", "pause", "old"), bare("--json", "doctor")
-        assert bare("migrate").code == bare("batch-ops", "hold").code == 1
+        assert bare("migrate").code == bare("bulk", "freeze").code == 1
     assert (paused.code, list(paused.error["details"]["databases"])) == (1, ["eu"])
     assert two.counts("queue_meta WHERE paused") == [0, 1]
     assert doctor.code == 1
     assert {one["database"] for one in doctor.document["findings"]} == {"eu", "us"}
     assert "froze all operations in us" in bare("batch-ops", "list").out
-    assert bare("--json", "batch-ops", "hold").document["only_in"] == []
+    assert bare("--json", "bulk", "freeze").document["only_in"] == []
     assert bare("--json", "migrate").document["databases"]["us"] == {"applied": [], "node": 1}
 
 
@@ -108,7 +108,7 @@ def test_operations_can_be_held_while_a_database_is_not_migrated(
     bare: Awa, two: TwoDatabases
 ) -> None:
     two.value("eu", "DELETE FROM awa.schema_migrations RETURNING 1")
-    held = bare("--json", "batch-ops", "hold")
+    held = bare("--json", "bulk", "freeze")
     assert (held.code, held.document["only_in"]) == (1, ["us"])
     two.value("us", "DELETE FROM awa.schema_migrations RETURNING 1")
     assert bare("queue", "list").err.count("this program needs version") == 1, (

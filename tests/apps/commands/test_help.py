@@ -7,9 +7,8 @@ import sys
 
 import pytest
 
-from awa.apps.commands import former_spellings
 from awa.batch.cli.bulk_options import options_of_kind
-from awa.batch.cli.equivalent_command import command_name
+from awa.batch.cli.equivalent_command import KINDS_WITH_COMMAND, command_name
 from awa.batch.kinds import KINDS
 from tests.docs.commands import check_command, commands
 
@@ -51,10 +50,9 @@ def test_examples_are_accepted(awa):
     assert len(examples("awa")) == 3
     for words in examples("awa"):
         check_command(words)
-    for name in map(command_name, KINDS):
-        if f"bulk {name}" not in former_spellings.COMMANDS:
-            (words,) = examples(f"awa bulk {name}")
-            assert awa(*words[1:], "--preview").code == 0, words
+    for kind in KINDS_WITH_COMMAND:
+        (words,) = examples(f"awa bulk {command_name(kind.name)}")
+        assert awa(*words[1:], "--preview").code == 0, words
 
 
 @pytest.mark.parametrize("words", [[], ["bulk"], ["bulk", "continue"]])

@@ -49,7 +49,6 @@ def short_commands(operation: str) -> list[tuple[str, ...]]:
         ("queue", "stats", "default"),
         ("queue", "pause", "default"),
         ("queue", "resume", "default"),
-        ("queue", "drain", "default", "--yes"),
         ("batch-ops", "preview", *RAISE),
         ("batch-ops", "submit", *RAISE, "--all", "--yes"),
         ("batch-ops", "list"),

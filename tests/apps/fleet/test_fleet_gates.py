@@ -82,19 +82,6 @@ async def test_policy_counts_a_drain_in_all_databases(fleet: awa.Fleet, with_pol
         assert (await fleet.wait_batch_operation(row["id"]))["processed"] == 15
 
 
-@pytest.mark.parametrize(("in_us", "requests"), [(2, [1, 1]), (0, [1, 0])])
-def test_policy_counts_a_drain_on_the_command_line(two, bare, in_us, requests) -> None:
-    two.enqueue("eu", 4 - in_us)
-    bare("queue", "pause", "email")
-    if in_us:
-        two.enqueue("us", in_us)
-    assert bare("bulk", "policy", "--more-than", "3").code == 0
-    ran = bare("queue", "drain", "email", "--yes")
-    assert (ran.code, ran.err.count("waits for an approval")) == (4, sum(requests))
-    assert two.counts("batch_operations WHERE approval ->> 'state' = 'requested'") == requests
-    assert two.counts("jobs WHERE state = 'cancelled'") == [0, 0]
-
-
 async def test_verdict_waits_for_a_part_that_is_new_or_unreachable(
     fleet: awa.Fleet, line: Line
 ) -> None:

@@ -28,12 +28,3 @@ async def test_operation_that_cannot_be_counted_waits_unless_it_is_limited(fleet
         await fleet.drain_queue("mail")
     await fleet["eu"].set_approval_policy(irreversible=True)
     assert (await fleet.move_queue("new", filter=MAIL))["approval"]["state"] == "not_needed"
-
-
-def test_drain_on_the_command_line_waits_while_a_database_is_down(two, bare):
-    two.enqueue("eu", 2)
-    two.enqueue("us", 2)
-    assert bare("bulk", "policy", "--more-than", "3").code == 0
-    with two.down("us"):
-        assert UNCOUNTED in " ".join(bare("queue", "drain", "email", "--yes").err.split())
-    assert two.counts("jobs WHERE state = 'cancelled'") == [0, 0]

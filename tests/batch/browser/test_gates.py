@@ -109,8 +109,8 @@ async def test_purge_with_a_second_approver(
         assert "waits for an approval" in (await command("doctor")).out
         assert (await command("batch-ops", "reject", page.url.split("/")[-1][:8])).code == 0
 
-        ran = await command("dlq", "purge", "--queue", "billing", "--yes")
-        (wanted,) = re.findall(r"approve\s+([0-9a-f]{8})", ran.err)
+        discard = ("bulk", "discard", "queue:billing", "--dead-letters", "only", "--yes")
+        wanted = (await command("--json", *discard)).document["id"]
         assert (await command("batch-ops", "approve", wanted)).code == 4
         assert await site.count(state="failed") == 30
         await visit(page, f"operations/{wanted}")

@@ -28,7 +28,8 @@ def in_berlin(monkeypatch):
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_each_kind_has_a_command(bare, kind):
-    assert bare("bulk", kind.removesuffix("_queue").replace("_", "-"), "--help").code == 0
+    name = {"retry_from_dlq": "retry", "purge_dlq": "discard", "move_queue": "move"}.get(kind, kind)
+    assert bare("bulk", name.replace("_", "-"), "--help").code == 0
 
 
 def test_search_and_options_become_the_filter_and_the_spec(awa, jobs):
@@ -50,7 +51,7 @@ def test_search_and_options_become_the_filter_and_the_spec(awa, jobs):
 
 def test_time_is_local_and_is_echoed_with_its_zone(awa, jobs, rows, in_berlin):
     began = datetime.now(UTC)
-    ran = awa("bulk", "reschedule", "kind:newsletter", "--at", "tomorrow 09:00", "--yes")
+    ran = awa("bulk", "reschedule", "kind:newsletter", "--run-at", "tomorrow 09:00", "--yes")
     assert "09:00:00+0" in ran.out
     ((text,),) = rows("SELECT spec ->> 'run_at' FROM awa.batch_operations")
     moment = datetime.fromisoformat(text).astimezone()
@@ -68,9 +69,9 @@ def test_time_is_local_and_is_echoed_with_its_zone(awa, jobs, rows, in_berlin):
         (["cancel", "knd:a", "--yes"], 2),
         (["cancel", "queue:mail", "error:timed out", "--yes"], 2),
         (["move", "kind:a", "--yes"], 2),
-        (["move", "kind:a", "--to", "b", "--queue", "c", "--yes"], 2),
+        (["move", "kind:a", "--to", "b", "--to", "c", "--yes"], 2),
         (["retry", "kind:a", "--spread", "soon", "--yes"], 2),
-        (["reschedule", "kind:a", "--at", "tomorrow 25:00", "--yes"], 2),
+        (["reschedule", "kind:a", "--run-at", "tomorrow 25:00", "--yes"], 2),
         (["cancel", "kind:newsletter"], 4),
         (["cancel", "kind:newsletter", "--preview", "--yes"], 0),
     ],

@@ -1,4 +1,4 @@
-"""`awa batch-ops pause`, `resume`, `change`, `hold` and `release`: output and exit codes."""
+"""The commands that pause, resume, change and freeze operations: output and exit codes."""
 
 from collections.abc import Callable
 from typing import Any
@@ -66,15 +66,15 @@ def test_unknown_operations_are_not_found(awa: Awa, verb: tuple[str, ...]) -> No
     assert awa("batch-ops", verb[0], UNKNOWN, *verb[1:]).code == 3
 
 
-def test_all_operations_can_be_held_and_released(awa: Awa, operation: str) -> None:
-    ran = awa("batch-ops", "hold", "--reason", "replica falls behind")
+def test_all_operations_can_be_frozen_and_unfrozen(awa: Awa, operation: str) -> None:
+    ran = awa("bulk", "freeze", "--reason", "replica falls behind")
     assert ran.code == 0, ran.err
     assert "replica falls behind" in ran.out
     assert "replica falls behind" in awa("batch-ops", "list").out
-    refused = awa("--json", "batch-ops", "hold")
+    refused = awa("--json", "bulk", "freeze")
     assert (refused.code, refused.error["details"]["reason"]) == (4, "replica falls behind")
-    assert awa("batch-ops", "release").code == 0
-    assert awa("batch-ops", "release").code == 4
+    assert awa("bulk", "unfreeze").code == 0
+    assert awa("bulk", "unfreeze").code == 4
 
 
 def test_submit_accepts_rate_priority_and_start_time(awa: Awa) -> None:

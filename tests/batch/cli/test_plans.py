@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from awa import Client
 from awa.batch.cli import submit
 from tests.fixtures.commands import Awa
 from tests.fixtures.plans import aged, unbounded
@@ -124,7 +125,7 @@ def test_tolerance_is_a_setting(awa: Awa, rows: Rows, monkeypatch: pytest.Monkey
 
 @unbounded
 def test_person_is_offered_the_jobs_that_are_left(
-    awa: Awa, rows: Rows, monkeypatch: pytest.MonkeyPatch
+    awa: Awa, rows: Rows, monkeypatch: pytest.MonkeyPatch, database_url: str
 ) -> None:
     questions: list[str] = []
     monkeypatch.setattr(submit, "refuse_unattended", lambda *_: None)
@@ -133,7 +134,8 @@ def test_person_is_offered_the_jobs_that_are_left(
     )
     cancel = ("--op-kind", "cancel", "--filter", '{"kind": "send"}')
     token = awa("--json", "batch-ops", "preview", *cancel).document["plan_token"]
-    assert awa("queue", "drain", "mail", "--yes").code == 0
+    with Client(database_url) as client:
+        client.drain_queue("mail")
     assert awa("enqueue", "--kind", "send", "--queue", "sms", "--repeat", "9").code == 0
     ran = awa("batch-ops", "submit", *cancel, "--plan", token)
     assert (ran.code, submitted(rows)) == (0, 2)

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from awa import Client
 from tests.fixtures.commands import Awa, Program
 
 Rows = Callable[[str], list[tuple[Any, ...]]]
@@ -47,7 +48,7 @@ def test_undo_restores_jobs_and_reports_them(awa: Awa, rows: Rows, moved: str) -
 
 
 def test_preview_of_an_undo_ends_with_the_command_that_submits_it(
-    awa: Awa, rows: Rows, moved: str
+    awa: Awa, rows: Rows, moved: str, database_url: str
 ) -> None:
     ran = awa("batch-ops", "undo", moved, "--preview")
     assert ran.code == 0, ran.err
@@ -55,7 +56,8 @@ def test_preview_of_an_undo_ends_with_the_command_that_submits_it(
     assert awa("--json", "batch-ops", "undo", moved, "--preview").document["total_matched"] == 30
     words = shlex.split(ran.out.splitlines()[-1])
     assert words[:4] == ["awa", "bulk", "undo", moved]
-    assert awa("queue", "drain", "other", "--yes").code == 0
+    with Client(database_url) as client:
+        client.drain_queue("other")
     output = awa("batch-ops", "undo", moved, "--preview").out
     assert "30 jobs: already cancelled" in output
     assert "awa bulk" not in output

@@ -66,8 +66,6 @@ async def test_target_without_a_worker_is_named_if_other_queues_have_one(conn, j
         "dlq keep mial",
         "dlq list --queue mial",
         "dlq depth --queue mial",
-        "dlq purge --queue mial --yes",
-        "dlq retry --all --to-queue mial --yes",
         'batch-ops preview --op-kind cancel --filter {"queue":"mial"}',
         'batch-ops submit --op-kind move_queue --all --spec {"queue":"mial"} --yes',
     ],
@@ -82,7 +80,7 @@ def test_command_suggests_the_queue(awa, command):
 
 def test_missing_queue_is_an_error_with_a_suggestion(awa, caplog):
     awa("enqueue", "--kind", "send", "--queue", "mail")
-    for command in ("stats", "resume", "drain", "limit"):
+    for command in ("stats", "resume", "limit"):
         ran = awa("queue", command, "mial")
         assert (ran.code, "did you mean 'mail'?" in ran.err) == (3, True)
         assert MEANT not in caplog.text

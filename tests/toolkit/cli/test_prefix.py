@@ -90,4 +90,3 @@ async def test_only_the_console_of_awa_dev_shows_a_prefix(console):
 
 def test_help_suggests_commands_with_the_prefix(script, bare):
     assert f"run: '{script}' help COMMAND\n" in bare("help").out
-    assert f"Use: '{script}' bulk" in bare("help", "batch-ops", "hold").out

@@ -49,7 +49,7 @@ def test_reasons_errors_tags_and_arguments_are_shown_as_stored(awa):
         awa("bulk", "edit-args", "kind:k", "--set", "v=1", "--preview"),
         awa("events"),
     ]
-    awa("queue", "drain", "default", "--yes", *reason)
+    awa("job", "cancel", "1", *reason)
     operation = awa("bulk", "retry", "kind:k", "--yes", "--json", *reason).document
     shown += [
         awa("job", "show", "1"),

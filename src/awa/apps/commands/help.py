@@ -27,7 +27,7 @@ def use_for(command: Any) -> Any:
 
 def show(command: Any, context: Any, _formatter: Any) -> None:
     """Print the help of a command."""
-    subcommands = [child for child in getattr(command, "commands", {}).values() if not child.hidden]
+    subcommands = list(getattr(command, "commands", {}).values())
     visible = [param for param in command.get_params(context) if not param.hidden]
     arguments = [param for param in visible if param.param_type_name == "argument"]
     epilog = (command.epilog or "").splitlines()

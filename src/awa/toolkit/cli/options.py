@@ -108,21 +108,17 @@ def options_of(context: typer.Context) -> Options:
     return options
 
 
-def given_values(context: typer.Context, *spellings: str) -> set[str]:
+def given_values(context: typer.Context, name: str) -> set[str]:
     """Return all values that the command line gives an option. Only the last one takes effect."""
     words = options_of(context).arguments
     pairs = [*pairwise(words), *(word.partition("=")[::2] for word in words if "=" in word)]
-    return {value for word, value in pairs if word in spellings}
+    return {value for word, value in pairs if word == name}
 
 
 def refuse_repeated(context: typer.Context, *names: str) -> None:
-    """Raise an error if an option that selects jobs has two values. Only the last would count.
-
-    Several spellings of one option are separated by spaces.
-    """
-    for spellings in map(str.split, names):
-        name = spellings[0]
-        values = given_values(context, *spellings)
+    """Raise an error if an option that selects jobs has two values. Only the last would count."""
+    for name in names:
+        values = given_values(context, name)
         if len(values) > 1:
             message = f"{name} is given {len(values)} times, but takes only one value"
             raise ValidationError(message, fields=(FieldProblem(name.lstrip("-"), message),))
