@@ -168,8 +168,8 @@ bench: $(STAMP) ## Run the benchmarks and compare them with the last release; PU
 	$(BIN)/python -m bench
 
 .PHONY: compat
-compat: $(STAMP) ## Run the last release's examples and tests on this code (ARGS)
-	$(BIN)/python -m tests.upgrades.compat -n $(WORKERS) --dist worksteal $(ARGS)
+compat: $(STAMP) ## Run the examples in the last release's manual on this code (ARGS)
+	$(PYTEST) tests/upgrades/compat.py $(ARGS)
 
 .PHONY: soak
 soak: $(STAMP) ## Run the long versions of the random tests
