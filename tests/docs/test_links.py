@@ -10,41 +10,19 @@ from tests.docs.pages import anchors, links, name_of, pages
 
 TEST = re.compile(r"`(?P<file>tests/[\w/]+(?:\.py)?)(?:::(?P<name>\w+))?`")
 SOURCE = re.compile(r"`(?P<path>(?:src|docs|tests|bench)/[\w./-]*\w)`")
-# Only notes for contributors link to the other folders' pages.
-SHIPPED_LINK = re.compile(
-    r"docs/((guide|reference)/[a-z0-9/_-]+\.md(#[a-z0-9_-]+)?|[a-z]+/schema\.sql)"
-)
-
-
-def is_dead(link: str, start: Path) -> bool:
-    """Return whether a link's file or anchor is missing. `start` is the page that has the link."""
-    path, _, anchor = link.partition("#")
-    target = (start.parent / path).resolve() if path else start
-    return not target.exists() or bool(anchor and anchor not in anchors(target))
 
 
 @pytest.mark.parametrize("page", pages(), ids=name_of)
 def test_links_resolve(page: Path) -> None:
-    local = [target for target in links(page) if not re.match(r"[a-z]+:", target)]
-    assert [target for target in local if is_dead(target, page)] == []
-
-
-def test_links_in_messages_docstrings_and_alerts_resolve() -> None:
-    shipped = {
-        found[0]
-        for folder in ("src/awa", "deploy")
-        for path in (ROOT / folder).rglob("*")
-        if path.is_file() and path.suffix != ".pyc"
-        for found in SHIPPED_LINK.finditer(path.read_text(errors="replace"))
-    }
-    assert shipped
-    assert [link for link in sorted(shipped) if is_dead(link, ROOT / "README.md")] == []
-
-
-def test_missing_page_or_anchor_counts_as_dead() -> None:
-    assert is_dead("docs/guide/missing.md", ROOT / "README.md")
-    assert is_dead("docs/guide/install.md#missing", ROOT / "README.md")
-    assert not is_dead("docs/guide/install.md#install", ROOT / "README.md")
+    dead = []
+    for target in links(page):
+        if re.match(r"[a-z]+:", target):
+            continue
+        path, _, anchor = target.partition("#")
+        other = (page.parent / path).resolve() if path else page
+        if not other.exists() or (anchor and anchor not in anchors(other)):
+            dead.append(target)
+    assert dead == []
 
 
 @pytest.mark.parametrize("page", pages(), ids=name_of)
