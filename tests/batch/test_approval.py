@@ -24,7 +24,6 @@ from awa.core.db.pool import Pool
 from awa.monitoring.diagnosing.diagnosis import examine
 from tests.batch.kit import Conn, Row, add_jobs, jobs_by, lead, run_to_end, value
 from tests.batch.trials import actions, notices
-from tests.upgrades.releases import BEFORE_GATES, Version, check_out
 
 MAIL = {"queue": "mail"}
 SUBMIT = """SELECT awa.submit_batch_operation('cancel', '{"queue": "mail"}', '{}')"""
@@ -193,27 +192,6 @@ async def test_runner_that_waited_for_a_new_request_leaves_it_pending(
         operation = operation_from_row(await read.hold(conn, wanted))
         await steps.begin(conn, operation, steps.StepContext(await lead(conn), 1))
     assert (await read.get(conn, wanted))["state"] == "pending"
-
-
-async def test_leader_of_an_older_release_passes_no_gate(
-    conn: Conn, database_url: str, users: Users
-) -> None:
-    ada, _ = users
-    waiting = await ada.cancel_mail()
-    tried = await ada.client.set_priority(1, MAIL, max_jobs=20, trial={"jobs": 5})
-    program = f"""
-import asyncio, awa
-async def main():
-    async with awa.AsyncClient({database_url!r}) as client:
-        await client.start([], roles={{"maintenance"}})
-        await client.wait_batch_operation("{tried["id"]}", timeout=60)
-        await client.shutdown()
-asyncio.run(main())"""
-    older = Version(check_out(BEFORE_GATES), database_url)
-    await asyncio.to_thread(older.run, "-c", program)
-    assert (await read.get(conn, waiting["id"]))["state"] == "pending"
-    assert "too old" in (await read.get(conn, tried["id"]))["last_error"]
-    assert await jobs_by(conn, "priority") == {2: 30}
 
 
 async def test_drain_and_purge_leave_a_request(conn: Conn, users: Users) -> None:

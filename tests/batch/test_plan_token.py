@@ -10,12 +10,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from awa.batch.selecting.plan import (
+    PREFIX,
     QUEUES_MAX,
     TOKEN_MAX_CHARS,
     Count,
     Plan,
     PlanExpired,
     PlanSubject,
+    _encoded,
+    _signature,
     digest_of_filter,
     seal,
     unseal,
@@ -44,6 +47,12 @@ def test_token_can_be_read_back() -> None:
     made = plan(Count(7, 2, {"a": 5, "päck": 2}, {"available": 7}))
     assert unseal(seal(made, SECRET), SECRET) == made
     assert unseal(f" {seal(made, SECRET)}\n", SECRET) == made
+
+
+def test_token_without_a_bound_is_rejected() -> None:
+    payload = _encoded(b'{"k":"move_queue","n":3}')
+    with pytest.raises(ValidationError, match="another release"):
+        unseal(f"{PREFIX}.{payload}.{_signature(payload, SECRET)}", SECRET)
 
 
 def test_each_preview_has_its_own_token() -> None:

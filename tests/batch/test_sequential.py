@@ -37,9 +37,6 @@ async def test_dead_letter_halts_its_key_beyond_any_retention(world, runner):
     first, second, *_ = await halt(world)
     await operate(world.conn, runner, "move_to_dlq", {}, {"ids": [first]})
     assert await dead_letters.retain(world.conn, keep_s=0) == 0
-    for name in ("maintaining/retain_finished", "dead_letters/retain"):  # as release 0.6.1 does
-        with pytest.raises(psycopg.Error, match="halts a sequential key"):
-            await world.conn.execute(f"/* awa:{name} */ DELETE FROM awa.finished_jobs")
     await cancel_job(world.conn, first)
     assert await world.fetch("SELECT count(*) FROM awa.dlq_entries") == (0,)
     assert await world.claim_ids() == [second]

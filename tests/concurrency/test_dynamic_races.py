@@ -100,9 +100,10 @@ async def test_new_times_do_not_repeat_the_tick_that_the_leader_fires(stage: Sta
     assert (await enqueued(leader.conn)).count(START) == 1
 
 
-async def test_older_leader_fires_no_tick_outside_the_bounds(stage: Stage) -> None:
+async def test_leader_fires_no_tick_after_an_end_that_it_has_not_read(stage: Stage) -> None:
     leader = await stage.actor()
-    await store(leader, start=hours(1)[0], end=hours(2)[0])
+    await store(leader, end=hours(2)[0])
     await created_at(leader.conn)
     await cron.enqueue_ticks(leader.conn, "r", START, hours(0, 1, 2, 3), hours(4)[0])
-    assert await enqueued(leader.conn) == hours(1, 2)
+    assert await enqueued(leader.conn) == hours(0, 1, 2)
+    assert (await cron.get(leader.conn, "r"))["next_fire_at"] is None

@@ -4,7 +4,7 @@ import asyncio
 import json
 import re
 import sys
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import datetime
 from decimal import Decimal
 from functools import wraps
@@ -284,21 +284,6 @@ async def test_django_task_of_a_running_worker_is_a_known_kind(project, conn):
     assert "No running worker" not in await warnings(project, "set_kind", POST)
     said = await warnings(project, "set_kind", {"kind": f"{MODULE}.psot"})
     assert f"workers can import. Did you mean '{MODULE}.post'?" in said
-
-
-@for_types(DjangoTasks)
-async def test_preview_warns_while_an_older_worker_runs_a_django_task(project, conn):
-    await project.enqueue(7, "hi")
-    await project.enqueue(order=7, note="hi")
-    tasks = project.client.tasks.published()
-    older = await a_runtime(conn)
-    await declare_tasks(conn, older, [replace(task, calls=None) for task in tasks])
-    edit = project, "edit_args", {"remove": ["@note"]}
-    assert "No worker has reported" in await warnings(*edit)
-    await declare_tasks(conn, await a_runtime(conn), tasks)
-    assert "0.10.0 or older would fail 1 job" in await warnings(*edit)
-    await conn.execute("DELETE FROM awa.runtimes WHERE id = %s", [older])
-    assert "0.10.0" not in await warnings(*edit)
 
 
 @for_types(CeleryTasks)

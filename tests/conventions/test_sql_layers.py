@@ -30,7 +30,7 @@ def test_core_calls_features_only_at_the_declared_points():
         (owner, name)
         for path, sql in FILES.items()
         if path.parts[0] == "core" and not {"migrations", "upgrades"} & set(path.parts)
-        for name in re.findall(r"awa\.(\w+)\(", re.sub("DROP FUNCTION[^;]*", "", sql))
+        for name in re.findall(r"awa\.(\w+)\(", sql)
         for owner in owners[name]
         if "core" not in owners[name]
     }
@@ -49,8 +49,21 @@ def test_every_file_of_definitions_is_applied():
     assert found - listed == set(), "add these to core/schema/order.txt"
 
 
+def test_definitions_drop_nothing():
+    """They are applied again after every change, and a dropped object would lose its grants."""
+    removal_switch = "DROP TRIGGER IF EXISTS refuse_after_removal"  # when a function is called
+    dropping = [
+        str(path)
+        for path, sql in FILES.items()
+        if ({"sql", "functions", "views"} & set(path.parts) or path.name == "harden.sql")
+        and re.search(r"(?i)\bDROP\s", sql.replace(removal_switch, ""))
+    ]
+    assert dropping == [], "drop it in a migration"
+
+
 def test_every_trigger_is_listed():
     used = set(re.findall(r"EXECUTE FUNCTION awa\.(\w+)", ALL_SQL))
+    used -= set(re.findall(r"awa\.(\w+)\(\)", " ".join(re.findall("DROP ROUTINE[^;]*", ALL_SQL))))
     assert used == {name for _, names in table("Triggers") for name in names}
 
 

@@ -5,7 +5,6 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 import awa
-from awa.core.db import run
 from awa.cron import backfill, dynamic, history
 from awa.cron import service as cron
 from awa.cron.schedule import make_schedule
@@ -55,23 +54,6 @@ async def test_late_leader_enqueues_nothing_after_the_end(conn, store, missed, t
     row = await history.get(conn, "r")
     assert (row["next_fire_at"], row["missed_ticks"]) == (None, 3 - len(ticks))
     assert (await backfill.backfill(conn, "r", START))["ticks"] == hours(0.5, 1.5)[: 3 - len(ticks)]
-
-
-async def test_leader_that_knows_no_bounds_keeps_to_them(conn, store):
-    await store("@every 1h", start=hours(0.5)[0], end=hours(2)[0])
-    await created_at(conn, *hours(0.5))
-    for tick, following in (0.5, 1), (1.5, 2):
-        seen, after = hours(tick, following)
-        await cron.enqueue_ticks(conn, "r", seen, [seen], after)
-    assert await enqueued(conn) == hours(0.5, 1.5)
-    assert (await cron.get(conn, "r"))["next_fire_at"] is None
-
-
-async def test_tick_before_the_start_enqueues_nothing(conn, store):
-    await store("@hourly", start=hours(2)[0])
-    await created_at(conn)
-    params = {"names": ["r"], "nexts": hours(1), "tick_names": ["r"], "ticks": [START]}
-    assert await run.value(conn, "awa.fire_schedules", params) == 0
 
 
 async def test_new_end_keeps_a_due_tick_and_the_records(conn, store):

@@ -112,9 +112,3 @@ async def test_leader_that_returns_in_the_repeated_hour_fires_each_tick_once(con
     row = await cron.get(conn, "daily")
     assert (row["fired_count"], row["last_tick_at"]) == (jobs, tick)
     assert row["next_fire_at"] == tick + timedelta(hours=25)
-
-
-async def test_older_leader_cannot_fire_without_advancing_the_schedule(conn):
-    await cron.declare(conn, "shop", [make_schedule("d", "30 1 * * *", {}, options={"kind": "k"})])
-    seen = (await cron.get(conn, "d"))["next_fire_at"]
-    assert await cron.enqueue_ticks(conn, "d", seen, [seen - DAY], seen) == []

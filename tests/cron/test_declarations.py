@@ -24,18 +24,6 @@ async def start(conn, expression, app="shop", kind="clean", args=None, **more):
     return worker
 
 
-async def start_previous_release(conn, expression):
-    """It overwrites the schedule, and lists only its name."""
-    await conn.execute(
-        """INSERT INTO awa.cron_jobs (name, app, cron_expr, timezone, missed, args, options)
-           VALUES ('cleanup', 'shop', %s, 'UTC', 'coalesce', '{}', '{"kind": "clean"}')
-           ON CONFLICT (name) DO UPDATE SET app = excluded.app, cron_expr = excluded.cron_expr""",
-        [expression],
-    )
-    await runtimes.register(conn, one := uuid4(), ["worker"], {}, app="shop", schedules=["cleanup"])
-    return one
-
-
 async def in_force(conn):
     await cron.retire(conn)
     return {row["name"]: row["cron_expr"] for row in (await cron.page(conn))[0]}
@@ -79,18 +67,6 @@ async def test_rollback_takes_effect_when_the_last_new_worker_stops(conn):
     await start(conn, OLD)
     assert await in_force(conn) == {"cleanup": NEW}
     await runtimes.stop(conn, new)
-    assert await in_force(conn) == {"cleanup": OLD}
-
-
-async def test_workers_of_the_previous_release_decide_only_when_they_are_alone(conn):
-    await start_previous_release(conn, OLD)
-    new = await start(conn, "@every 1h")
-    await start_previous_release(conn, NEW)
-    assert (await cron.get(conn, "cleanup"))["cron_expr"] == NEW
-    assert await in_force(conn) == {"cleanup": "@every 1h"}
-    await runtimes.stop(conn, new)
-    assert await in_force(conn) == {"cleanup": NEW}
-    await start_previous_release(conn, OLD)
     assert await in_force(conn) == {"cleanup": OLD}
 
 
@@ -196,13 +172,3 @@ async def test_client_controls_the_schedule_of_its_own_application(database_url)
         await blog.pause_cron_job("cleanup")
         states = {row["name"]: row["state"] for row in await shop.list_cron_jobs()}
     assert states == {"cleanup": "active", "cleanup@blog": "paused"}
-
-
-async def test_worker_that_stops_hands_its_schedule_over_without_a_leader(database_url):
-    async with awa.AsyncClient(database_url) as old, awa.AsyncClient(database_url) as canary:
-        for client, expression in ((old, OLD), (canary, NEW)):
-            client.periodic("cleanup", expression, {}, kind="clean")
-            await client.start(["elsewhere"], roles={"worker"})
-            assert (await old.get_cron_job("cleanup"))["cron_expr"] == expression
-        await canary.shutdown()
-        assert (await old.get_cron_job("cleanup"))["cron_expr"] == OLD

@@ -153,12 +153,3 @@ async def test_interval_is_fired_and_listed(conn, missed, jobs):
     assert row["description"] == "Every 1 hour 30 minutes"
     await cron.pause(conn, "s")
     assert (await cron.resume(conn, "s"))["next_fire_at"].timestamp() % 5400 == 0
-
-
-async def test_older_leader_fires_an_interval_at_its_ticks(conn):
-    """It reads the interval as every second."""
-    await interval_due_at_noon(conn)
-    *ticks, following = (NOON + timedelta(seconds=n) for n in range(4))
-    assert len(await cron.enqueue_ticks(conn, "s", NOON, ticks, following)) == 1
-    row = await cron.get(conn, "s")
-    assert (row["last_tick_at"], row["next_fire_at"]) == (NOON, NOON + GAP)

@@ -102,12 +102,9 @@ def tasks_in(queue):
     return client.tasks
 
 
-async def start(conn, queue, *, is_older_release=False):
+async def start(conn, queue):
     await runtimes.register(conn, runtime := uuid4(), ["worker"], {queue: 1}, kinds=["charge"])
-    if is_older_release:
-        await publish_keys(conn, tasks_in(queue))
-    else:
-        await declare_tasks(conn, runtime, tasks_in(queue))
+    await declare_tasks(conn, runtime, tasks_in(queue))
     return runtime
 
 
@@ -122,9 +119,8 @@ async def in_force(conn, *ended):
     return json.loads(options)["queue"]
 
 
-@pytest.mark.parametrize("is_older_release", [False, True])
-async def test_options_of_a_withdrawn_deploy_yield_to_the_live_workers(conn, is_older_release):
-    current = await start(conn, "current", is_older_release=is_older_release)
+async def test_options_of_a_withdrawn_deploy_yield_to_the_live_workers(conn):
+    current = await start(conn, "current")
     canary = await start(conn, "canary")
     assert await in_force(conn) == "canary"
     assert await in_force(conn, canary) == "current"

@@ -35,24 +35,16 @@ RELEASES = (
 )
 # The release whose programs must work beside this version.
 OLDER_COMMIT = RELEASES[-1]
-# The releases since 1.0.0, whose programs work in every later release.
+# The releases since 1.0.0.
 STABLE = RELEASES[15:]
 # The releases that began a format of the data.
 FORMATS = tuple(RELEASES[number] for number in (0, 1, 3, 5, 9, 10, 11, 12, 13, 14, 15, 16, 17))
 WITH_WORKFLOWS = RELEASES[3:]
-# The last release without the history of statistics.
-BEFORE_HISTORY = RELEASES[12]
-# The last release without strict order and dynamic schedules.
-BEFORE_STRICT_ORDER = RELEASES[9]
-# The last release without `set_kind`, `dedupe` and `set_concurrency`.
-BEFORE_REPAIR_KINDS = RELEASES[4]
-# The last release without trials, approvals and workflows.
-BEFORE_GATES = RELEASES[2]
 
 ADVICE = """
 An incompatible change? Programs of the previous version must work with the new schema:
 - If the error is SchemaNotMigrated, raise SCHEMA_VERSION in src/awa/core/db/migrate.py.
-- Keep the old signature of a function beside the new one, and add columns with a default.
+- Add first, and remove one release later: keep what it calls, and give new columns a default.
 - Add a migration instead of editing one.
 docs/internals/recipes/sql.md explains the rules ("Keep the schema compatible").
 """

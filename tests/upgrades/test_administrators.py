@@ -4,7 +4,15 @@ import pytest
 
 from tests.conftest import STORAGE
 from tests.fixtures.owners import team_of
-from tests.upgrades.releases import PROGRAM, RELEASES, STABLE, Version, check_out, newer
+from tests.upgrades.releases import (
+    OLDER_COMMIT,
+    PROGRAM,
+    RELEASES,
+    STABLE,
+    Version,
+    check_out,
+    newer,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -26,9 +34,8 @@ def test_owner_keeps_the_schema_of_a_release(team, release, is_superuser):
     assert team.owners() == {team.owner}
 
 
-@pytest.mark.parametrize("release", STABLE, ids=lambda commit: commit[:8])
-def test_upgrade_repairs_what_an_administrator_left_with_1_1(team, release):
-    """Afterwards, the programs of each release work with restricted rights."""
+def test_upgrade_repairs_what_an_administrator_left_with_1_1(team):
+    """Afterwards, the programs of the last release work with restricted rights."""
     Version(check_out(STABLE[0]), team.url_as(team.owner)).migrate("--storage", STORAGE)
     team.run("SELECT awa.grant_role('{guest}', 'runtime')")
     Version(check_out(STABLE[1]), team.url_as(team.first)).migrate()
@@ -36,4 +43,4 @@ def test_upgrade_repairs_what_an_administrator_left_with_1_1(team, release):
     newer(team.url).migrate()
     assert team.owners() == {team.owner}
     team.run("DROP ROLE {first}; CREATE ROLE {first}")  # nothing depends on the old login
-    Version(check_out(release), team.url_as(team.guest)).run(str(PROGRAM), "use")
+    Version(check_out(OLDER_COMMIT), team.url_as(team.guest)).run(str(PROGRAM), "use")

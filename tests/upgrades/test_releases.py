@@ -14,7 +14,7 @@ from awa.embedded.binaries import find_binaries
 from awa.monitoring.diagnosing.installation import examine
 from tests.fixtures.waiting import eventually
 from tests.upgrades.blocking import tables_read_by_migrations
-from tests.upgrades.releases import FORMATS, RELEASES, ROOT, Version, check_out
+from tests.upgrades.releases import FORMATS, OLDER_COMMIT, RELEASES, ROOT, Version, check_out
 
 APPLICATION = str(Path(__file__).with_name("interrupted.py"))
 # One release of each format isn't long.
@@ -83,7 +83,8 @@ async def test_filled_database_of_a_release_opens_whole(
             assert [row for row in rows if not is_kept(row, after[table])] == [], table
         assert [f.code for f in await examine(conn) if f.code.startswith("schema_")] == []
 
-        old.run(APPLICATION, "enqueue")
+        producer = old if release == OLDER_COMMIT else Version(ROOT, url)
+        producer.run(APPLICATION, "enqueue")
         assert await fetch(conn, "SELECT count(*) FROM awa.jobs WHERE queue = 'late'") == [(10,)]
         Version(ROOT, url).run(APPLICATION, "finish")
 

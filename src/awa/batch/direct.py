@@ -6,9 +6,8 @@ lock the operation's row, so a leader may start at any time.
 
 import asyncio
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import timedelta
 from functools import partial
 from time import monotonic
 from typing import Any, Final
@@ -51,8 +50,6 @@ POLL_FIRST_S: Final = 0.02
 POLL_MAX_S: Final = 0.25
 STALLED_POLLS: Final = 40
 CANCEL_MAX_S: Final = 2.0
-# How long an operation that the caller runs stays hidden from leaders of an older version.
-RESERVED: Final = timedelta(hours=1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,9 +76,6 @@ class Bulk:
     settings: Settings
     actor: str | None = None
     max_s: float = math.inf
-    on_progress: Callable[[int], object] | None = None
-    fleet: Databases | None = None
-    """The databases whose jobs count for an approval, if the target is only one of them."""
 
     async def run(self, op_kind: str, filter: Any, spec: Any, reason: str | None = None) -> Result:
         """Change the matching jobs, with an operation in each database. Cancelling the call cancels
@@ -93,15 +87,13 @@ class Bulk:
         """
         target = self.target
         databases = target if isinstance(target, Mapping) else as_only(partial(connection, target))
-        fleet = self.fleet or (databases if is_fleet(databases) else {})
+        fleet = databases if is_fleet(databases) else {}
 
         async def run_in(name: str) -> Result:
             if is_fleet(databases):
                 async with responsive(databases[name]):
                     pass
-            part = _Part(
-                databases[name], fleet, self.settings, self.actor, self.max_s, self.on_progress
-            )
+            part = _Part(databases[name], fleet, self.settings, self.actor, self.max_s)
             return await part.run(op_kind, filter, spec, reason)
 
         outcome = await for_each(databases, run_in)
@@ -126,7 +118,6 @@ class _Part:
     settings: Settings
     actor: str | None
     max_s: float
-    on_progress: Callable[[int], object] | None
 
     async def run(self, op_kind: str, filter: Any, spec: Any, reason: str | None) -> Result:
         async with self.borrow() as conn:
@@ -138,9 +129,8 @@ class _Part:
     async def _run(self, request: Submission) -> Result:
         until_s = monotonic() + self.max_s
         changed = 0
-        params = request.params
         async with self.borrow() as conn:
-            earlier = await run.row(conn, "batch/same_active", params)
+            earlier = await run.row(conn, "batch/same_active", request.params)
         if earlier is not None:
             row = await outlasting(
                 partial(self._follow, earlier["id"], until_s, is_earlier=True), until_s
@@ -149,10 +139,6 @@ class _Part:
             if row["state"] != "completed":
                 return _result(row, changed)
         row = await self._submit(request, until_s)
-        if row["state"] == "failed" and row["started_at"] is None:
-            # The operation is valid, so the leader that rejected it has an older version.
-            reserved = params | {"not_before": row["updated_at"] + RESERVED}
-            row = await self._submit(replace(request, params=reserved), until_s)
         return _result(row, changed + row["processed"])
 
     async def _submit(self, request: Submission, until_s: float) -> Operation:
@@ -208,8 +194,6 @@ class _Part:
                     hint=hint,
                     details={"id": str(operation_id), "state": row["state"]},
                 )
-            if self.on_progress is not None:
-                self.on_progress(row["processed"])
             if row["state"] in FINAL_OPERATION_STATES or monotonic() >= until_s:
                 return row
             if is_led or not await runner.guarded_step(asyncio.Event()):

@@ -25,7 +25,7 @@ log = Log("awa")
 
 CHANGES_MAX_SCHEDULES: Final = 1_000
 DECLARATION_KEEP_S: Final = 24 * 3600
-# The cron_expr of an interval. awa.fire_cron picks its ticks from these for an older leader.
+# The stored cron_expr of an interval, whose ticks follow from every_s.
 EVERY_SECOND: Final = "* * * * * *"
 
 

@@ -103,18 +103,15 @@ SELECT c.name, c.app, c.cron_expr, c.every_s, c.timezone, c.missed, c.args, c.op
 -- index: cron_jobs_declared; seq scan of cron_declarations and runtimes, small tables
 -- bound: max_rows
 -- params: max_rows
--- Among the versions of live workers, the version that appeared last wins. What a worker of an
--- older release has written (version '') stays until it stops or a worker of this release
--- disagrees.
+-- Among the versions of live workers, the version that appeared last wins.
 WITH live AS MATERIALIZED (SELECT * FROM awa.live_schedules())
 SELECT w.*, c.version AS seen, clock_timestamp() AS now
   FROM (SELECT DISTINCT ON (d.name) d.name, d.app, d.version, d.cron_expr, d.every_s, d.timezone,
                d.start_at, d.end_at
           FROM awa.cron_declarations d JOIN live USING (name, app, version)
-         ORDER BY d.name, d.version = '', d.first_declared_at DESC) w
+         ORDER BY d.name, d.first_declared_at DESC) w
   JOIN awa.cron_jobs c ON c.name = w.name AND c.app <> ''
- WHERE ((c.app, c.version) <> (w.app, w.version) OR c.retired_at IS NOT NULL)
-   AND NOT (w.version = '' AND c.version = '' AND (c.name, c.app, '') IN (SELECT * FROM live))
+ WHERE (c.app, c.version) <> (w.app, w.version) OR c.retired_at IS NOT NULL
  ORDER BY w.name LIMIT %(max_rows)s
 
 

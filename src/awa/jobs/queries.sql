@@ -39,12 +39,11 @@ SELECT pg_notify('awa_ended', %(message)s)
 -- Changes the locks that awa.is_awaited probes. Returns the new locks that were granted, a
 -- transaction id assigned after that, and the id of the oldest open transaction.
 -- params: lock, unlock
--- 4721 is awa.awaited_lock(), which an older schema doesn't have.
 SELECT k.locked, k.unlocked, pg_current_xact_id()::text::bigint AS txid,
        pg_snapshot_xmin(pg_current_snapshot())::text::bigint AS oldest_txid
   FROM (SELECT ARRAY(SELECT b FROM pg_catalog.unnest(%(lock)s::int[]) b
-                      WHERE pg_try_advisory_lock_shared(4721, b)) AS locked,
-               ARRAY(SELECT pg_advisory_unlock_shared(4721, b)
+                      WHERE pg_try_advisory_lock_shared(awa.awaited_lock(), b)) AS locked,
+               ARRAY(SELECT pg_advisory_unlock_shared(awa.awaited_lock(), b)
                        FROM pg_catalog.unnest(%(unlock)s::int[]) b) AS unlocked OFFSET 0) k
 
 

@@ -143,14 +143,6 @@ async def test_producer_can_leave_out_a_first_member_to_drain_it(fleet, urls):
         assert await producer.database_for(KEYS["us"]) == "eu"
 
 
-async def test_keys_follow_the_list_with_the_previous_schema(fleet):
-    for member in fleet.databases.values():
-        await sql(member, "DROP FUNCTION awa.fleet_roster")
-    async with fleet.transaction(key=KEYS["us"]) as tx:
-        await fleet.task(greet).options(connection=tx, key=KEYS["us"]).enqueue()
-    assert await sql(fleet["us"], JOBS) == 1
-
-
 async def test_silent_database_does_not_keep_the_roster_from_a_program(
     fleet, urls, line, monkeypatch
 ):

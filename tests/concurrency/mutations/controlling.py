@@ -9,7 +9,7 @@ from tests.concurrency.mutations.base import Mutation
 from tests.concurrency.stage import Rewrite
 
 LOCK = "\n   FOR NO KEY UPDATE"
-SHARED = "awa.lock_gate(4719, 0, 'shared')"
+SHARED = "awa.lock_gate(awa.operations_lock(), 0, 'shared')"
 PACE = "greatest(o.wait_until, o.paced_until,"
 PACED = (
     "paced_until = transaction_timestamp() + make_interval(secs => p_taken::float8 / "

@@ -50,17 +50,10 @@ async def test_jobs_run_after_the_leader_has_named_the_holder(
         assert "intruder" in text
 
 
-@pytest.mark.parametrize("leads", [True, False])
-async def test_maintenance_and_operations_bypass_the_holder_of_their_barriers(
-    world: World, pool: Pool, caplog: pytest.LogCaptureFixture, leads: bool
-) -> None:
-    leader = Leader(pool, lambda: world.runtime_id, Timing(600, 1, 1, 1))
-    term = await leader.try_to_lead() if leads else None
+async def test_advisory_locks_do_not_close_the_barriers(world: World, pool: Pool) -> None:
     await world.conn.execute("SELECT pg_advisory_lock(4715, hashtext('maintenance'))")
     await world.conn.execute("SELECT pg_advisory_lock(4719, 0)")
-    await (leader.renew(term) if term else leader.try_to_lead())
-    assert f"process {world.conn.info.backend_pid} " in caplog.text
-    term = term or await leader.try_to_lead()
+    term = await Leader(pool, lambda: world.runtime_id, Timing(600, 1, 1, 1)).try_to_lead()
     assert term is not None
     async with pool.connection() as step, step.transaction(), pool.connection() as other:
         await LeaseGuard(term.holder, term.fence).enter(step)

@@ -159,7 +159,6 @@ class Leader:
                     if lease.held:
                         self.led_since_s = self.led_since_s or asked_at
                     return Term(holder, lease.fence, asked_at + ttl_s) if lease.held else None
-        await self._locks.run(self._borrow)
         return None
 
     async def keep(self, term: Term) -> None:

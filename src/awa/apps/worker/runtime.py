@@ -371,7 +371,6 @@ class Worker:
                 max_workers=self._max_workers,
                 isolates=True,
                 releases_turns=True,
-                knows_relay=True,
                 release=self.settings.release,
             )
             await self._connections.record(conn, runtime_id)

@@ -72,5 +72,4 @@ RETURNING held_at, held_by, reason, released_at, released_by, released_reason
 -- name: switch_alone
 -- Locks the switch that holds all operations. Waits for running steps.
 -- bound: waits for the current chunk of each running operation
--- 4719 is awa.operations_lock(), which an older schema doesn't have.
-SELECT awa.lock_gate(4719, 0, 'alone')
+SELECT awa.lock_gate(awa.operations_lock(), 0, 'alone')

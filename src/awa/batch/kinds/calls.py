@@ -79,7 +79,6 @@ class Comparison:
         self._calls = list(_parsed(row["calls"] or ()))
         described = (row["parameters"] or {}).items()
         self._tasks: dict[str, Accepted] = {kind: json.loads(text) for kind, text in described}
-        self._of_older_workers: list[str] = row.get("without_django") or []
 
     def of_edit(
         self, values: Mapping[str, Any], removed: Iterable[str], renames: Mapping[str, str]
@@ -102,7 +101,6 @@ class Comparison:
             *self._misfits(None, written + meant, sources),
             *self._against_metadata([*written, *sources]),
             *self._lost_by_renames(renames),
-            *self._for_older_workers(),
         ]
         if warnings or sources:
             warnings += self._undescribed()
@@ -226,17 +224,6 @@ class Comparison:
                 ]:
                     yield f"In {self._count(calls)}, {loss.format(name=_shown(old))}."
 
-    def _for_older_workers(self) -> Iterator[str]:
-        if calls := [
-            call
-            for call in self._calls
-            if call.kind in self._of_older_workers and _lacks_positional(call.new_args)
-        ]:
-            yield (
-                f"A running worker of Awa 0.10.0 or older would fail {self._count(calls)}, because "
-                "a positional argument is renamed or removed. Upgrade the workers first."
-            )
-
     def _misfits(self, to: str | None, written: list[Path], sources: list[Path]) -> Iterator[str]:
         """Describe arguments that don't fit the task, except old misfits that aren't edited.
 
@@ -279,7 +266,7 @@ class Comparison:
     def _is_described(self, call: _Call) -> bool:
         task = self._tasks.get(call.kind)
         if task is not None and task["type"] == "dict" and is_django_call(call.args):
-            return "django" in task  # a worker of 0.10.0 reports only that it takes a dict
+            return "django" in task  # 0.10.0 has stored only that it takes a dict
         return task is not None
 
     def _undescribed(self) -> list[str]:
@@ -352,13 +339,6 @@ class Comparison:
         if not self._is_sample:
             kinds = sorted({call.kind for call in others})
             yield {"kinds": kinds}, lambda call: call.kind in kinds
-
-
-def _lacks_positional(args: Any) -> bool:
-    """Return whether a Django call lists a positional argument that it no longer has."""
-    if not (is_django_call(args) and isinstance(args["positional"], list)):
-        return False
-    return any(str(name) not in args["kwargs"] for name in args["positional"])
 
 
 def _has_other_type(path: Path, types: set[str | None]) -> Callable[[_Call], bool]:

@@ -37,7 +37,6 @@ CASE WHEN CASE WHEN %(edits)s -> 'set' <> jsonb_build_object()
 -- name: edit_findings
 -- Counts the matching jobs, and those whose keys can't be computed for their new arguments. Also
 -- returns a random sample with its old and new arguments, and the parameters of its tasks.
--- `without_django` has the kinds that a live worker hasn't described as tasks of Django.
 -- index: the indexes of {jobs} and awa.keys_of_job
 -- bound: the matching jobs; returns sample_jobs of them, and twice sample_bytes of arguments
 -- params: sample_jobs, sample_bytes, and the parameters of the filter and of {new_args}
@@ -62,12 +61,7 @@ SELECT count(*) FILTER (WHERE k.unique_key IS NOT NULL AND awa.changed_recipe(
                                          j.form ? 'content', j.form -> 'types', j.shape))
           FROM sample j WHERE j.bytes <= %(sample_bytes)s) AS calls,
        (SELECT json_object_agg(t.kind, t.parameters) FROM awa.task_keys t
-         WHERE t.parameters IS NOT NULL AND t.kind IN (SELECT kind FROM sample)) AS parameters,
-       ARRAY(SELECT d.kind FROM awa.task_declarations d
-              WHERE d.kind IN (SELECT kind FROM sample)
-                AND d.version IN (SELECT r.task_version FROM awa.runtimes r
-                                   WHERE r.state = 'alive' AND 'worker' = ANY (r.roles))
-                AND strpos(d.keys ->> 'parameters', '"django":') = 0) AS without_django
+         WHERE t.parameters IS NOT NULL AND t.kind IN (SELECT kind FROM sample)) AS parameters
   FROM (SELECT j.kind, j.args, x.unique_key, x.concurrency_key, {new_args} AS new_args
           FROM matching j
          CROSS JOIN LATERAL awa.keys_of_job(j.id, j.lane_id, j.lane_seq, j.slot) x

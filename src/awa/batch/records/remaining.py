@@ -83,10 +83,9 @@ async def _count(conn: Connection, operation_id: UUID) -> Row:
         matching_ids = await _store_left_out(conn, operation, parsed)
         among = None if operation.continues else matching_ids  # its first search may differ
     if among == [] or _has_changed_all(operation, parsed):
-        return {"by_state": {}, "ids": [], "finds_changed": True}
+        return {"by_state": {}, "ids": []}
     counted = await _read(conn, operation, COUNT_MAX_MS, whole=False, among=among)
-    # Older releases offer the search again unless it `finds_changed` jobs.
-    return {"by_state": counted["by_state"], "ids": counted["ids"], "finds_changed": True}
+    return {"by_state": counted["by_state"], "ids": counted["ids"]}
 
 
 async def _was_listed_by_id(conn: Connection, operation: BatchOperation) -> bool:

@@ -204,8 +204,7 @@ RETURNING id
 -- Prevents changes of the switch that holds all operations, until the transaction ends.
 -- bound: waits for a transaction that is changing the switch
 -- Steps share this lock. A transaction that changes the switch waits for them.
--- 4719 is awa.operations_lock(), which an older schema doesn't have.
-SELECT awa.lock_gate(4719, 0, 'shared')
+SELECT awa.lock_gate(awa.operations_lock(), 0, 'shared')
 
 
 -- name: publish_kinds

@@ -248,8 +248,10 @@ def unseal(token: object, secret: bytes) -> Plan:
     if not hmac.compare_digest(_signature(parts[1], secret), parts[2]):
         raise _invalid_token("was not issued by this database, or was modified")
     content = json.loads(base64.urlsafe_b64decode(parts[1] + "=" * (-len(parts[1]) % 4)))
-    last_id, last_at = content.get("b", (None, None))  # older releases set no bound
-    counted_at = content.get("c") and datetime.fromtimestamp(content["c"], UTC)
+    if not content.keys() >= {"b", "c", "v", "x"}:
+        raise _invalid_token("was issued by another release")
+    last_id, last_at = content["b"]
+    counted_at = content["c"] and datetime.fromtimestamp(content["c"], UTC)
     return Plan(
         op_kind=content["k"],
         filter=content["f"],
@@ -259,8 +261,8 @@ def unseal(token: object, secret: bytes) -> Plan:
             content["u"],
             content["q"],
             content["t"],
-            skipped=content.get("x", 0),
-            unchecked=content.get("v", 0),
+            skipped=content["x"],
+            unchecked=content["v"],
         ),
         made_at=datetime.fromtimestamp(content["at"], UTC),
         expires_at=datetime.fromtimestamp(content["to"], UTC),

@@ -267,17 +267,13 @@ UPDATE awa.celery_workers SET totals = %(totals)s::text::json WHERE runtime_id =
 
 
 -- name: workers
--- Returns the workers that respond. Workers of an older release have no row in celery_workers, and
--- a new one has none for a moment.
+-- Returns the workers that respond.
 -- bound: the live runtimes
 -- params: stale_s
-SELECT r.id, coalesce(w.name, 'celery@' || r.host), r.pid,
-       extract(epoch FROM now() - r.started_at)::int, r.queues::text,
+SELECT r.id, w.name, r.pid, extract(epoch FROM now() - r.started_at)::int, r.queues::text,
        coalesce(w.about, '{}')::text, coalesce(w.totals, '{}')::text
-  FROM awa.runtimes r LEFT JOIN awa.celery_workers w ON w.runtime_id = r.id
+  FROM awa.runtimes r JOIN awa.celery_workers w ON w.runtime_id = r.id
  WHERE r.state = 'alive' AND r.heartbeat_at > now() - make_interval(secs => %(stale_s)s)
-   AND (w.name IS NOT NULL OR r.started_at < now() - interval '5 seconds'
-        AND 'worker' = ANY (r.roles) AND r.app IN (SELECT n.app FROM awa.celery_notes n))
  ORDER BY 2, r.started_at
 
 

@@ -156,9 +156,7 @@ def _size_check(call: re.Match[str]) -> str:
 @cache
 def _calls() -> dict[str, str]:
     calls: dict[str, str] = {}
-    for file, source in definitions(LANES):  # with the argument, as others have cached it
-        if file.endswith("/deprecated"):
-            continue  # other signatures of the same names
+    for _, source in definitions(LANES):  # with the argument, as others have cached it
         for kind, name, declared in _ROUTINE.findall(source):
             values = ", ".join(
                 f"%({parameter.removeprefix('p_')}){'b' if type_ in _BINARY else 's'}::{type_}"

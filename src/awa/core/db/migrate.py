@@ -23,6 +23,7 @@ from awa.core.db import (
     formats,
     migration_rights,
     owners,
+    replaced_functions,
     run,
     schema_locks,
     schema_name,
@@ -174,6 +175,7 @@ async def _migrate(
             # Producers wait from the locks to the commit, so the changes take one round trip.
             script = _script(scripts, chosen, is_empty=not existing)
             is_owner = await migration_rights.is_the_owner_itself(conn)
+            grants = await replaced_functions.read_grants(conn) if existing and scripts else None
             if existing:
                 changing = [*scripts.values(), *dict(catalog.definitions(chosen)).values()]
                 tables = schema_locks.changed_by(changing) + await owners.lockable(conn)
@@ -181,9 +183,12 @@ async def _migrate(
                 await schema_locks.lock(conn, locked, wait_ms, views=True)
             else:
                 remaining = []
-            await _run_script(conn, script)
+            with replaced_functions.naming_dependents():
+                await _run_script(conn, script)
             if not is_owner:
                 await owners.hand_over(conn)
+            if grants is not None:
+                await replaced_functions.pass_on_grants(conn, grants)
             if not (existing or is_replacement):
                 await _run_script(conn, schema_name.refusal_of_shadowing())
         await migration_rights.recover_after_restore(conn, rights)

@@ -142,8 +142,9 @@ SELECT m.name, m.checksum, m.applied_at, coalesce((to_jsonb(m) ->> 'version')::i
 
 -- name: define_freely
 -- Allows creating functions in any order in this transaction. Their bodies are checked when they
--- are called.
-SET LOCAL check_function_bodies = off
+-- are called. Each DROP … IF EXISTS would report what a new schema never had.
+SET LOCAL check_function_bodies = off;
+SET LOCAL client_min_messages = warning
 
 
 -- name: migration_rights

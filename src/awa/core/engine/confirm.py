@@ -28,7 +28,7 @@ def unconfirmed_warning(unconfirmed: list[Row]) -> list[str]:
     ]
     warning = (
         f"{quantity(len(names), 'worker')} didn't confirm, and may still start jobs that were "
-        f"claimed before: {'; '.join(names)}. A worker doesn't confirm if it is blocked, has died, "
-        "or runs an older release."
+        f"claimed before: {'; '.join(names)}. A worker doesn't confirm if it is blocked or has "
+        "died."
     )
     return [warning] if names else []

@@ -47,7 +47,7 @@ async def own_name(conn: Connection) -> str | None:
     try:
         name: str | None = await run.value(conn, "awa.fleet_name")
     except AwaError as error:
-        # Producers also work with the previous schema, and with rights that were granted by hand.
+        # A coordinator may lack the schema, and a producer's rights may have been granted by hand.
         if isinstance(error, SchemaNotMigrated) or sqlstate(error) == INSUFFICIENT_PRIVILEGE:
             return None
         raise

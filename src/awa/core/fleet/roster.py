@@ -91,7 +91,7 @@ class Roster:
 async def read(conn: Connection) -> Roster:
     """Return the roster of a database, without ever failing the caller's transaction.
 
-    Producers also work with the previous schema, and with rights that were granted by hand.
+    Producers also work with rights that were granted by hand.
     """
     if not await run.value(conn, "fleet/may_call", {"name": "fleet_roster"}):
         return Roster()

@@ -60,7 +60,7 @@ class Accepted(TypedDict, total=False):
     has_rest: bool
     """True if such a task has `*args`."""
     django: Accepted
-    """The function of a Django task. Previews of 0.10.0 ignore this field, and accept any dict."""
+    """The function of a Django task."""
 
 
 ANY: Final[Accepted] = {"type": "any"}

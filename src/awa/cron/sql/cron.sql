@@ -12,8 +12,6 @@ CREATE OR REPLACE FUNCTION awa.fire_cron(p_name text, p_seen timestamptz, p_tick
 LANGUAGE plpgsql VOLATILE SET lock_timeout = '1s' AS $$
 DECLARE
     schedule awa.cron_jobs;
-    every interval;
-    epoch constant timestamptz := to_timestamp(0);
 BEGIN
     PERFORM awa.require_read_committed();
     SELECT * INTO schedule FROM awa.cron_jobs c
@@ -21,62 +19,20 @@ BEGIN
        AND c.retired_at IS NULL FOR UPDATE;
     IF NOT FOUND THEN RETURN '{}'; END IF;
     PERFORM awa.pause_point('cron.after_lock');
-    -- Both corrections are for a leader of an older release. When the clocks go back, it may
-    -- compute a next tick in the past. It also mistakes an interval for a schedule that runs every
-    -- second.
-    IF p_next <= p_seen THEN RETURN '{}'; END IF;
-    every := make_interval(secs => schedule.every_s);
-    IF schedule.start_at IS NULL AND p_next <> date_bin(every, p_next, epoch) THEN
-        p_next := date_bin(every, p_next, epoch) + every;
-        p_ticks := ARRAY(SELECT DISTINCT date_bin(every, t, epoch) FROM unnest(p_ticks) t
-                          WHERE date_bin(every, t, epoch) >= p_seen ORDER BY 1);
-    END IF;
-    RETURN awa.enqueue_bounded_ticks(ARRAY[p_name], ARRAY[p_next],
-                                     array_fill(p_name, ARRAY[cardinality(p_ticks)]), p_ticks);
+    -- A deploy may have moved the end since the caller read it. The tick that was due then stands
+    -- for those after the end.
+    p_ticks := ARRAY(SELECT DISTINCT tick
+                       FROM unnest(p_ticks) given,
+                            coalesce(awa.unless_after(given, schedule.end_at), p_seen) tick
+                      WHERE tick <= coalesce(schedule.end_at, 'infinity') ORDER BY tick);
+    RETURN awa.enqueue_ticks(ARRAY[p_name], ARRAY[awa.unless_after(p_next, schedule.end_at)],
+                             array_fill(p_name, ARRAY[cardinality(p_ticks)]), p_ticks);
 END $$;
 
 -- Returns a tick, or null if it is after the end of its schedule.
 CREATE OR REPLACE FUNCTION awa.unless_after(p_tick timestamptz, p_end timestamptz)
 RETURNS timestamptz LANGUAGE sql IMMUTABLE
     RETURN CASE WHEN p_tick > p_end THEN NULL ELSE p_tick END;
-
--- Calls awa.enqueue_ticks with the ticks that the start and the end of their schedules allow.
--- moves: nothing -> available
--- index: cron_jobs primary key
--- Programs of older releases know neither, and count every interval from 1970. A tick of theirs
--- stands for the last true tick before it, or after the end for the first one that was due.
-CREATE OR REPLACE FUNCTION awa.enqueue_bounded_ticks(
-    p_names text[], p_nexts timestamptz[], p_tick_names text[], p_ticks timestamptz[])
-RETURNS bigint[] LANGUAGE plpgsql VOLATILE AS $$
-BEGIN
-    IF EXISTS (SELECT FROM awa.cron_jobs c
-                WHERE c.name = ANY (p_names) AND coalesce(c.start_at, c.end_at) IS NOT NULL) THEN
-        WITH requested AS MATERIALIZED (
-            SELECT u.name, u.place, c.next_fire_at AS due, c.start_at, c.end_at, i.every,
-                   coalesce(date_bin(i.every, u.tick, c.start_at), u.tick) AS tick
-              FROM unnest(p_tick_names, p_ticks) WITH ORDINALITY u(name, tick, place)
-              JOIN awa.cron_jobs c ON c.name = u.name
-              LEFT JOIN make_interval(secs => c.every_s) i(every) ON c.start_at IS NOT NULL
-        ), allowed AS (
-            SELECT g.name, t.tick, min(g.place) AS place
-              FROM requested g, coalesce(awa.unless_after(g.tick, g.end_at), g.due) t(tick)
-             WHERE t.tick BETWEEN greatest(g.due, g.start_at) AND coalesce(g.end_at, 'infinity')
-             GROUP BY g.name, t.tick
-        ), following AS (
-            SELECT n.place, awa.unless_after(
-                       coalesce(max(greatest(g.tick + g.every, g.start_at))
-                                    FILTER (WHERE g.every IS NOT NULL), n.next),
-                       max(g.end_at)) AS next
-              FROM unnest(p_names, p_nexts) WITH ORDINALITY n(name, next, place)
-              LEFT JOIN requested g USING (name) GROUP BY n.place, n.next
-        )
-        SELECT ARRAY(SELECT f.next FROM following f ORDER BY f.place),
-               ARRAY(SELECT a.name FROM allowed a ORDER BY a.place),
-               ARRAY(SELECT a.tick FROM allowed a ORDER BY a.place)
-          INTO p_nexts, p_tick_names, p_ticks;
-    END IF;
-    RETURN awa.enqueue_ticks(p_names, p_nexts, p_tick_names, p_ticks);
-END $$;
 
 -- Returns the options of the job of a tick (null: triggered by hand).
 CREATE OR REPLACE FUNCTION awa.tick_options(p_options jsonb, p_name text, p_tick timestamptz)

@@ -1,7 +1,6 @@
 -- Returns the schedules that live workers declare.
 -- index: seq scan of runtimes, a small table
 -- A runtime lists the name of each schedule, and also the name and version with a tab between them.
--- Workers of older releases list only names, and have the version ''.
 CREATE OR REPLACE FUNCTION awa.live_schedules() RETURNS TABLE (name text, app text, version text)
 LANGUAGE sql STABLE AS $$
     SELECT DISTINCT split_part(entry, E'\t', 1), p.app, max(split_part(entry, E'\t', 2))
@@ -94,20 +93,13 @@ BEGIN
     PERFORM awa.require_read_committed();
     PERFORM FROM awa.cron_jobs c WHERE c.name = p_name AND c.version = p_seen FOR UPDATE;
     IF NOT FOUND THEN RETURN false; END IF;
-    -- Workers of older releases store no declaration. Theirs is needed again after a rollback.
-    INSERT INTO awa.cron_declarations AS d (name, app, version, cron_expr, timezone, missed, args,
-                                            options, first_declared_at)
-    SELECT c.name, c.app, '', c.cron_expr, c.timezone, c.missed, c.args, c.options, c.declared_at
-      FROM awa.cron_jobs c WHERE c.name = p_name AND c.version = ''
-    ON CONFLICT (name, app, version) DO UPDATE
-       SET cron_expr = excluded.cron_expr, timezone = excluded.timezone, missed = excluded.missed,
-           args = excluded.args, options = excluded.options, last_declared_at = clock_timestamp();
     SELECT * INTO chosen FROM awa.cron_declarations d
      WHERE (d.name, d.app, d.version) = (p_name, p_app, p_version);
     IF NOT FOUND THEN RETURN false; END IF;
     UPDATE awa.cron_jobs c
        SET cron_expr = chosen.cron_expr, timezone = chosen.timezone, missed = chosen.missed,
            app = chosen.app, args = chosen.args, options = chosen.options,
+           version = chosen.version, every_s = chosen.every_s,
            start_at = chosen.start_at, end_at = chosen.end_at,
            declared_at = clock_timestamp(), last_error = NULL,
            recorded_since = CASE WHEN c.every_s IS NOT DISTINCT FROM chosen.every_s
@@ -117,9 +109,6 @@ BEGIN
                          (chosen.cron_expr, chosen.every_s, chosen.timezone, chosen.start_at)
                      AND c.retired_at IS NULL
                     THEN coalesce(c.next_fire_at, p_next) ELSE p_next END, chosen.end_at)
-     WHERE c.name = p_name;
-    -- A second statement, because the trigger forget_version has just cleared these columns.
-    UPDATE awa.cron_jobs c SET version = chosen.version, every_s = chosen.every_s
      WHERE c.name = p_name;
     RETURN true;
 END $$;

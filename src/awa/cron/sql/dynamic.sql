@@ -100,13 +100,13 @@ BEGIN
     RETURN removed;
 END $$;
 
--- Calls awa.enqueue_bounded_ticks for many schedules, and returns the number of jobs.
+-- Calls awa.enqueue_ticks for many schedules, and returns the number of jobs.
 -- moves: nothing -> available
 -- bound: waits only briefly for a unique key, because the other schedules wait meanwhile
 CREATE OR REPLACE FUNCTION awa.fire_schedules(
     p_names text[], p_nexts timestamptz[], p_tick_names text[], p_ticks timestamptz[]) RETURNS int
 LANGUAGE sql VOLATILE SET lock_timeout = '50ms' AS $$
-    SELECT cardinality(awa.enqueue_bounded_ticks(p_names, p_nexts, p_tick_names, p_ticks));
+    SELECT cardinality(awa.enqueue_ticks(p_names, p_nexts, p_tick_names, p_ticks));
 $$;
 
 -- Returns the time since which an action can apply to a schedule: its creation, or its pause.

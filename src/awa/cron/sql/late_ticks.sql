@@ -1,5 +1,5 @@
--- Restarts a schedule's tick history, because its earlier ticks had other times. A trigger also
--- sees the changes that workers of older releases make. awa.use_declaration compares intervals.
+-- Restarts a schedule's tick history, because its earlier ticks had other times.
+-- awa.use_declaration compares intervals.
 -- A schedule that runs again after its end hasn't missed the ticks in between.
 CREATE OR REPLACE FUNCTION awa.restart_tick_records() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$

@@ -31,7 +31,7 @@ async def about_connections(conn: Connection, stale_after_s: float) -> list[Find
     detail = "Your application, the console and handlers that use the client need connections too."
     if unknown := tightest["not_counted"]:
         processes = quantity(unknown, "process")
-        detail += f" Not counted: {processes} behind a pooler or of an older release."
+        detail += f" Not counted: {processes} behind a pooler."
     if in_deploy < allowed:
         return [Finding("connections", Severity.OK, title, detail)]
     return [Finding("connection_limit", Severity.WARNING, title, detail, _next_step(tightest))]

@@ -78,33 +78,3 @@ BEGIN
                signal.payload::text, NULL, NULL, NULL, signal.classes, signal.was_skipped, NULL
           FROM awa.kept_signals(workflow.id) signal) journal;
 END $$;
-
--- As awa.journal_rows, for the workers of schemas 31 and 32, which know no notes.
-CREATE OR REPLACE FUNCTION awa.read_journals(p_ids bigint[], p_max_bytes bigint[],
-                                             p_now timestamptz DEFAULT NULL)
-RETURNS TABLE (workflow_id bigint, type text, id bigint, key text, number bigint, time_s float8,
-               value text, child_count int, children text, function text, classes text,
-               compensates boolean)
-LANGUAGE plpgsql STABLE AS $$
-BEGIN
-    RETURN QUERY SELECT journal.workflow_id, journal.type, journal.id, journal.key, journal.number,
-                        journal.time_s, journal.value, journal.child_count, journal.children,
-                        journal.function, journal.classes, journal.compensates
-                   FROM awa.journal_rows(p_ids, p_max_bytes, p_now) journal
-                  WHERE journal.type <> 'stopping';
-END $$;
-
--- As awa.journal_rows, for the workers of schema 30, which know neither rounds nor kept signals.
-CREATE OR REPLACE FUNCTION awa.load_journals(p_ids bigint[], p_max_bytes bigint[],
-                                             p_now timestamptz DEFAULT NULL)
-RETURNS TABLE (workflow_id bigint, type text, id bigint, key text, number bigint, time_s float8,
-               value text, child_count int, children text)
-LANGUAGE sql STABLE AS $$
-    SELECT journal.workflow_id, journal.type, journal.id, journal.key, journal.number,
-           journal.time_s, journal.value, journal.child_count,
-           journal.children
-      FROM awa.journal_rows(p_ids, p_max_bytes, p_now) journal
-     WHERE CASE journal.type WHEN 'handled' THEN journal.key !~ E'^#\\d+!$'
-                             WHEN 'pending' THEN NOT journal.compensates
-                ELSE journal.type <> 'stopping' END;
-$$;

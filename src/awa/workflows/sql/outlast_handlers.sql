@@ -4,7 +4,7 @@
 -- keeps a compensation, such as a refund, from running before the charge that it reverses.
 
 -- Starts waiting for the handlers of jobs that have just ended. Each job's last error names its
--- worker. Workers before 0.5.1 are skipped, because they don't report when a handler stops.
+-- worker. Runtimes that don't report when a handler stops are skipped.
 -- index: runtimes primary key
 CREATE OR REPLACE FUNCTION awa.outlast_handlers(p_ids bigint[], p_errors jsonb[]) RETURNS void
 LANGUAGE sql VOLATILE AS $$
@@ -12,10 +12,7 @@ LANGUAGE sql VOLATILE AS $$
     SELECT given.id, 'outlast', worker.id
       FROM unnest(p_ids, p_errors) given(id, error)
       JOIN awa.runtimes worker ON worker.id = awa.error_runtime(given.error)
-     WHERE worker.state = 'alive'
-       AND string_to_array(substring(worker.version FROM '^[0-9]+[.][0-9]+[.][0-9]+'),
-                           '.')::numeric[]
-           >= '{0,5,1}';
+     WHERE worker.state = 'alive' AND worker.releases_turns;
 $$;
 
 -- Stops waiting for handlers: deletes the chores, and schedules a check of their jobs and of the

@@ -39,8 +39,8 @@ BEGIN
           LEFT JOIN awa.own_positions(p_runtime, p_lanes, p_claim_nos, p_seqs) owned
             ON owned.claim_no = given.claim_no AND owned.own @> given.lane_seq
          WHERE owned.own IS NULL);
-    -- If a crash of the server loses the claim of a worker of 0.9.0, that worker can claim the job
-    -- again with the same number, while its first execution is still running.
+    -- A step's writes commit only with a new entry, even if two executions appear to own the
+    -- attempt, because a crash of the server has lost a claim and its number was used again.
     IF p_entries @> '[{"has_writes": true}]' THEN
         lost := lost || ARRAY(
             SELECT entry.attempt FROM jsonb_to_recordset(p_entries) entry(attempt int, key text)

@@ -50,7 +50,6 @@ class Stage:
 async def stage(world, connect):
     """A stage on which a lease lasts for an hour."""
     await world.conn.execute("""
-        UPDATE awa.runtimes SET knows_relay = true;
         CREATE OR REPLACE FUNCTION awa.relay_lease_us() RETURNS bigint
         LANGUAGE sql IMMUTABLE RETURN 3600e6::bigint""")
     listener = await connect()

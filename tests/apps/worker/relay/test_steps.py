@@ -6,7 +6,7 @@ import pytest
 
 from awa.core.db import run
 from awa.core.engine.inserting.enqueue import enqueue_one
-from tests.fixtures.engine import World, new_job
+from tests.fixtures.engine import new_job
 from tests.fixtures.waiting import eventually
 
 pytestmark = [pytest.mark.server, pytest.mark.storage]
@@ -133,17 +133,6 @@ async def test_successor_announces_the_jobs_that_its_predecessor_has_missed(stag
     assert not await first.renew(is_heavy=True)
     await first.leave()
     assert await second.renew(is_heavy=True)
-
-
-async def test_producers_notify_while_a_process_of_an_older_release_runs(stage, world):
-    term = await stage.start()
-    await World.on(world.conn)
-    await term.renew(is_heavy=True)
-    await world.enqueue()
-    assert await stage.heard() == ["default"]
-    await eventually(lambda: winds_down(term))
-    await term.leave()
-    assert await stage.take() is None
 
 
 async def test_leader_is_woken_when_a_delayed_job_is_due(stage, world):

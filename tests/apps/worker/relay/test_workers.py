@@ -99,15 +99,6 @@ async def test_worker_replaces_a_relay_that_no_longer_renews_its_lease(
     assert await client.result(job_id, timeout=60) == "done"
 
 
-async def test_log_says_that_an_older_process_prevents_the_relay(
-    world, client, worker_of, monkeypatch, caplog
-):
-    monkeypatch.setattr(load.Load, "is_heavy", lambda _: True)
-    await start_idle_worker(client, worker_of, roles={"worker"})
-    await eventually(lambda: "0.10.0 or earlier" in caplog.text)
-    assert await lease(world.conn) == 0
-
-
 async def test_stopping_relay_hands_over_before_its_lease_ends(
     stage, client, database_url, conn, worker_of
 ):

@@ -30,7 +30,6 @@ LINGER_S: Final = 2.0
 HEAD_START_S: Final = 0.1
 # How often a heavy load leads to an attempt to become the relay, if that is refused.
 TAKE_INTERVAL_S: Final = 1.0
-WARN_INTERVAL_S: Final = 3600.0
 
 log = Log("awa.worker")
 
@@ -55,7 +54,6 @@ class Relay:
         self._own_queues = list(sleepers)
         self._delay_s = HEAD_START_S if has_handlers else 0.0
         self._take_again_s = 0.0
-        self._warn_again_s = 0.0
         self._has_news = asyncio.Event()
         self._stopping = asyncio.Event()
 
@@ -100,8 +98,6 @@ class Relay:
             (taken,) = await run.rows(conn, "awa.take_relay", {"is_heavy": is_heavy})
         if taken["lease"] is None:
             held_for_s: float | None = taken["held_for_s"]
-            if is_heavy and held_for_s is None:
-                self._warn_of_older_release()
             return held_for_s
         log.debug("relaying notifications; a commit takes %.1f ms", self.load.commit_s * 1e3)
         self.term = RelayTerm(self._borrow, taken["lease"], taken["seen"], self._own_queues)
@@ -110,14 +106,6 @@ class Relay:
         finally:
             self.term = None
         return 0.0
-
-    def _warn_of_older_release(self) -> None:
-        if monotonic() >= self._warn_again_s:
-            self._warn_again_s = monotonic() + WARN_INTERVAL_S
-            log.warning(
-                "transactions that enqueue wait for each other's commits while a process of Awa "
-                "0.10.0 or earlier is running. To find it, run: awa worker list"
-            )
 
     async def _serve(self, term: RelayTerm) -> None:
         """Relay until the work is finished, this process stops, or it has lost the lease."""

@@ -61,9 +61,8 @@ class PublishedOptions:
         """Return the jobs with the options of their tasks, except for their `explicit_options`."""
         if kinds := {job.options["kind"] for job in jobs} - self._by_kind.keys():
             self._by_kind |= {kind: {} for kind in kinds}
-            if await run.value(conn, "inserting/has_published_options"):
-                rows = await run.rows(conn, "awa.enqueue_defaults", {"kinds": sorted(kinds)})
-                self._by_kind |= {row["kind"]: json.loads(row["options"]) for row in rows}
+            rows = await run.rows(conn, "awa.enqueue_defaults", {"kinds": sorted(kinds)})
+            self._by_kind |= {row["kind"]: json.loads(row["options"]) for row in rows}
         completed = [self._completed(job) for job in jobs]
         for kind in {job.options["kind"] for job in completed if _expires_too_early(job.options)}:
             self._warnings[f"expires {kind}"] = (

@@ -13,11 +13,6 @@ ON CONFLICT (kind) DO UPDATE
  WHERE t::text <> excluded::text
 
 
--- name: has_published_options
--- Returns whether the schema stores the options of tasks. Producers don't wait for a migration.
-SELECT to_regproc('awa.enqueue_defaults') IS NOT NULL
-
-
 -- name: declare_tasks
 -- Stores the tasks of a runtime. Tasks of new kinds are in force at once.
 -- index: task_declarations, task_keys and runtimes primary keys

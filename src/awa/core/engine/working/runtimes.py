@@ -132,7 +132,6 @@ async def register(
     isolates: bool = False,
     release: str | None = None,
     releases_turns: bool = False,
-    knows_relay: bool = False,
     max_workers: int | None = None,
 ) -> datetime:
     """Register a runtime, and return the database's time.
@@ -140,8 +139,8 @@ async def register(
     `schedules` are the names of the schedules that its program `app` declares, or None. `kinds`
     lists the kinds that it can run, and `on_failed` the kinds with such a hook. If it `isolates`
     the jobs that may kill it, its crash doesn't count as an attempt. If it `releases_turns`,
-    sequential keys wait for its handlers to stop. Unless it `knows_relay`, producers notify even
-    under load. `max_workers` is the number of slots that its queues share.
+    sequential keys and workflows wait for its handlers to stop. `max_workers` is the number of
+    slots that its queues share.
     """
     db_now = await run.value(
         conn,
@@ -160,7 +159,6 @@ async def register(
             "isolates": isolates,
             "release": release,
             "releases_turns": releases_turns,
-            "knows_relay": knows_relay,
             "max_workers": max_workers,
         },
     )

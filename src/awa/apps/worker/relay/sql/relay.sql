@@ -5,16 +5,6 @@
 -- The lease needs no lock. If two processes take it at once, both notify until their next renewal,
 -- which tells one of them that it has lost.
 
--- Returns whether a process of an older release is running. It would not notice that the relay has
--- died, so producers have to keep notifying.
--- index: runtimes_unsettled
-CREATE OR REPLACE FUNCTION awa.has_runtime_without_relay() RETURNS boolean
-LANGUAGE plpgsql VOLATILE AS $$
-BEGIN
-    RETURN EXISTS (SELECT FROM awa.runtimes runtime
-                    WHERE runtime.state = 'alive' AND runtime.knows_relay IS NOT TRUE);
-END $$;
-
 -- Makes the caller the relay if the last one has left its work unfinished, or if there is none and
 -- the load is heavy. Producers keep notifying until the first renewal, so the other processes hear
 -- of the relay before anything depends on it.
@@ -33,7 +23,7 @@ BEGIN
         RETURN;
     END IF;
     IF old_end = 0 THEN
-        IF NOT p_is_heavy OR awa.has_runtime_without_relay() THEN
+        IF NOT p_is_heavy THEN
             RETURN;
         END IF;
         seen := pg_current_snapshot();
@@ -52,8 +42,7 @@ CREATE OR REPLACE FUNCTION awa.renew_relay(
     p_lease bigint, p_is_heavy boolean, OUT lease bigint, OUT last_position bigint, OUT txid bigint)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    direction constant int
-        := CASE WHEN p_is_heavy AND NOT awa.has_runtime_without_relay() THEN 1 ELSE -1 END;
+    direction constant int := CASE WHEN p_is_heavy THEN 1 ELSE -1 END;
 BEGIN
     PERFORM awa.skip_commit_wait();
     last_position := coalesce(pg_sequence_last_value('awa.job_positions'), 0);

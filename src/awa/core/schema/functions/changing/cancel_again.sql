@@ -34,7 +34,7 @@ BEGIN
     locked := ARRAY(SELECT job.job_id FROM awa.finished_jobs job
                      WHERE job.job_id = ANY (undecided) AND nullif(job.state, 'cancelled') IS NULL
                      ORDER BY job.job_id FOR KEY SHARE SKIP LOCKED);
-    PERFORM awa.add_job_change(id, 'confirmed as cancelled', p_actor, '{}') FROM unnest(locked) id;
+    PERFORM awa.record_change(id, 'confirmed as cancelled', p_actor, '{}') FROM unnest(locked) id;
     RETURN ARRAY(SELECT unnest(undecided) EXCEPT SELECT unnest(locked));
 END $$;
 

@@ -15,8 +15,6 @@
 --                            queue limit has reduced this claim: see awa.limit_claim.
 --   rule                     After run_at - claimed_at, when a rule may release jobs, or an
 --                            operation may have changed the jobs that it holds.
---
--- Other programs call it as awa.claim, below. Never drop it: their views of 1.1.0 depend on it.
 CREATE OR REPLACE FUNCTION awa.claim_jobs(
     p_queue text, p_limit int, p_runtime uuid, p_deadline_s float8 DEFAULT NULL,
     p_kinds text[] DEFAULT NULL, p_read_to jsonb DEFAULT NULL)
@@ -141,30 +139,9 @@ BEGIN
     END IF;
 END $$;
 
--- awa.claim has the signatures of 1.0.0 and 1.1.0, because a GRANT names one exactly. None calls
--- another, so the right to one is enough. PL/pgSQL keeps the plan of the call.
+-- The documented name of awa.claim_jobs. PL/pgSQL keeps the plan of the call.
 CREATE OR REPLACE FUNCTION awa.claim(
-    p_queue text, p_limit int, p_runtime uuid, p_deadline_s float8 DEFAULT NULL)
-RETURNS SETOF awa.claimed_job
-LANGUAGE plpgsql VOLATILE AS $$
-BEGIN
-    RETURN QUERY SELECT * FROM awa.claim_jobs($1, $2, $3, $4);
-END $$;
-
--- With a default for p_kinds, a call with four arguments would be ambiguous.
-CREATE OR REPLACE FUNCTION awa.claim(
-    p_queue text, p_limit int, p_runtime uuid, p_deadline_s float8, p_kinds text[],
-    p_read_to jsonb DEFAULT NULL)
-RETURNS SETOF awa.claimed_job
-LANGUAGE plpgsql VOLATILE AS $$
-BEGIN
-    RETURN QUERY SELECT * FROM awa.claim_jobs($1, $2, $3, $4, $5, $6);
-END $$;
-
--- Takes the calls with named arguments that skip p_deadline_s or p_kinds. PostgreSQL prefers text
--- to bpchar, so it chooses this signature only if no other one fits.
-CREATE OR REPLACE FUNCTION awa.claim(
-    p_queue bpchar, p_limit int, p_runtime uuid, p_deadline_s float8 DEFAULT NULL,
+    p_queue text, p_limit int, p_runtime uuid, p_deadline_s float8 DEFAULT NULL,
     p_kinds text[] DEFAULT NULL, p_read_to jsonb DEFAULT NULL)
 RETURNS SETOF awa.claimed_job
 LANGUAGE plpgsql VOLATILE AS $$

@@ -232,20 +232,3 @@ BEGIN
                AND NOT d.job_id <@ leaving AND d.job_id + 0 > first_gap
                AND d.has_turn IS NOT TRUE);
 END $$;
-
--- The retention of release 0.6.1 doesn't know that a failed job can halt a key. Only the names of
--- its statements distinguish it from an operator who discards the job.
-CREATE OR REPLACE FUNCTION awa.keep_halting() RETURNS trigger
-LANGUAGE plpgsql VOLATILE AS $$
-BEGIN
-    IF current_query() ~ ':(maintaining/retain_finished|dead_letters/retain) ' THEN
-        RAISE EXCEPTION 'retention can''t delete job %, which halts a sequential key', old.job_id
-            USING ERRCODE = '55000', HINT = 'Upgrade this worker, or retry or discard the job.';
-    END IF;
-    RETURN NULL;
-END $$;
-
-CREATE OR REPLACE TRIGGER keep_halting AFTER DELETE ON awa.finished_jobs FOR EACH ROW
-    WHEN (old.concurrency_key IS NOT NULL AND old.state = 'failed'
-          AND old.metadata -> '_awa_sequential' = 'true')
-    EXECUTE FUNCTION awa.keep_halting();

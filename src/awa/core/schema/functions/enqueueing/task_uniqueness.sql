@@ -102,21 +102,10 @@ LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     changed int;
 BEGIN
-    -- Workers of older releases only write task_keys. Their version is needed after a rollback.
-    INSERT INTO awa.task_declarations (kind, version, keys)
-    SELECT t.kind, '', to_jsonb(t) - 'kind' FROM awa.task_keys t
-     WHERE NOT EXISTS (SELECT FROM awa.task_declarations d
-                        WHERE d.kind = t.kind AND d.keys = to_jsonb(t) - 'kind')
-     ORDER BY t.kind
-    ON CONFLICT (kind, version) DO UPDATE SET keys = excluded.keys;
-    WITH live AS (
-        SELECT DISTINCT coalesce(r.task_version, '') AS version, r.kinds
-          FROM awa.runtimes r WHERE r.state = 'alive'
-    ), chosen AS (
-        SELECT DISTINCT ON (d.kind) d.kind, d.keys
-          FROM awa.task_declarations d JOIN live l USING (version)
-         WHERE d.version <> '' OR d.kind = ANY (l.kinds)
-         ORDER BY d.kind, d.version = '', d.first_declared_at DESC, d.version
+    WITH chosen AS (
+        SELECT DISTINCT ON (d.kind) d.kind, d.keys FROM awa.task_declarations d
+         WHERE d.version IN (SELECT r.task_version FROM awa.runtimes r WHERE r.state = 'alive')
+         ORDER BY d.kind, d.first_declared_at DESC, d.version
     ), outdated AS (
         SELECT c.kind, c.keys FROM chosen c JOIN awa.task_keys t USING (kind)
          WHERE c.keys <> to_jsonb(t) - 'kind' ORDER BY c.kind FOR UPDATE OF t
@@ -129,7 +118,7 @@ BEGIN
     GET DIAGNOSTICS changed = ROW_COUNT;
     DELETE FROM awa.task_declarations gone WHERE (gone.kind, gone.version) IN (
         SELECT d.kind, d.version FROM awa.task_declarations d
-         WHERE d.version <> '' AND d.last_declared_at < now() - interval '1 day'
+         WHERE d.last_declared_at < now() - interval '1 day'
            AND NOT EXISTS (SELECT FROM awa.runtimes r WHERE r.task_version = d.version)
            FOR UPDATE SKIP LOCKED);
     RETURN changed;

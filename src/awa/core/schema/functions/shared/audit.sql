@@ -158,10 +158,9 @@ CREATE OR REPLACE TRIGGER purge_events AFTER DELETE ON awa.batch_operations
 -- Records who changed a job (null: awa.actor), and deletes some old entries.
 -- index: job_changes (at) and primary key
 -- params: the job; the change in words; the actor; the fields for which the caller has chosen a
---         value (null: the caller is an older release)
--- Never drop it: views and functions that called awa.record_change in 1.1.0 depend on it.
-CREATE OR REPLACE FUNCTION awa.add_job_change(p_job_id bigint, p_change text, p_actor text,
-                                              p_set_fields text[] DEFAULT NULL)
+--         value (null: those that awa.fields_set_by finds in the words)
+CREATE OR REPLACE FUNCTION awa.record_change(p_job_id bigint, p_change text, p_actor text,
+                                             p_set_fields text[] DEFAULT NULL)
 RETURNS void
 LANGUAGE sql VOLATILE AS $$
     DELETE FROM awa.job_changes c WHERE (c.job_id, c.at) IN (
@@ -170,16 +169,6 @@ LANGUAGE sql VOLATILE AS $$
     INSERT INTO awa.job_changes (job_id, change, actor, set_fields)
     VALUES (p_job_id, p_change, coalesce(p_actor, awa.actor()), p_set_fields);
 $$;
-
--- The signatures of 1.0.0 and 1.1.0, as for awa.claim. Python calls the last one.
-CREATE OR REPLACE FUNCTION awa.record_change(p_job_id bigint, p_change text, p_actor text)
-RETURNS void
-LANGUAGE sql VOLATILE RETURN awa.add_job_change(p_job_id, p_change, p_actor);
-
-CREATE OR REPLACE FUNCTION awa.record_change(p_job_id bigint, p_change text, p_actor text,
-                                             p_set_fields text[])
-RETURNS void
-LANGUAGE sql VOLATILE RETURN awa.add_job_change(p_job_id, p_change, p_actor, p_set_fields);
 
 -- Returns the fields that a change of a single job has set.
 -- Releases up to 1.0.0 store only words, and the trail can't be updated. These patterns are

@@ -96,8 +96,7 @@ CREATE OR REPLACE FUNCTION awa.metadata_value(p_metadata jsonb, p_per text) RETU
 LANGUAGE sql IMMUTABLE
     RETURN awa.list_key(p_metadata #> awa.metadata_path(p_per));
 
--- As awa.listed_key, for a value of the metadata. The leader of release 1.0.0 calls it too, so a
--- negated term spares the same jobs under that leader.
+-- As awa.listed_key, for a value of the metadata.
 CREATE OR REPLACE FUNCTION awa.metadata_key(p_metadata jsonb, p_path text[]) RETURNS text
 LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 DECLARE
@@ -267,7 +266,7 @@ BEGIN
                 awa.store_list(new.filter #>> '{args_in,path}', new.filter #> '{args_in,values}')));
         END IF;
     END IF;
-    -- Ids stay in the row, where the previous release reads them. Pages show the list's name.
+    -- Ids stay in the row, where the leader reads them. Pages show the list's name.
     IF jsonb_typeof(new.filter -> 'ids') = 'array' THEN
         PERFORM awa.store_list('', new.filter -> 'ids')
           WHERE jsonb_array_length(new.filter -> 'ids') > 1000;
@@ -281,7 +280,6 @@ CREATE OR REPLACE TRIGGER take_list BEFORE INSERT ON awa.batch_operations
     FOR EACH ROW WHEN (new.filter ?| '{args_in,ids_in,ids}') EXECUTE FUNCTION awa.take_list();
 
 -- Returns an operation for its chunks. They compare no ids, so its filter keeps only the first id.
--- Release 0.7.0 would reject the field also_ran, which awa.undo_changes reads from the stored row.
 CREATE OR REPLACE FUNCTION awa.for_chunks(p_operation awa.batch_operations)
 RETURNS awa.batch_operations
 LANGUAGE plpgsql IMMUTABLE AS $$
@@ -289,9 +287,6 @@ BEGIN
     IF p_operation.state = 'running' AND p_operation.filter ? 'ids' THEN
         p_operation.filter := p_operation.filter - 'ids' || jsonb_build_object(
             'ids', jsonb_path_query_array(p_operation.filter, '$.ids[0]'));
-    END IF;
-    IF p_operation.undo_of IS NOT NULL AND p_operation.spec @> '{"also_ran": true}' THEN
-        p_operation.spec := p_operation.spec - 'also_ran';
     END IF;
     RETURN p_operation;
 END $$;

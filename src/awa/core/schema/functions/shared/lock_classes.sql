@@ -10,7 +10,7 @@ CREATE OR REPLACE FUNCTION awa.lane_lock() RETURNS int LANGUAGE sql IMMUTABLE RE
 CREATE OR REPLACE FUNCTION awa.idle_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4713;
 -- Held by a test, to stop another session at a pause point.
 CREATE OR REPLACE FUNCTION awa.pause_point_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4714;
--- Shared by the leader's maintenance tasks, and held exclusively by the next leader.
+-- The barrier of awa.lock_gate that maintenance tasks share, and that the next leader takes alone.
 CREATE OR REPLACE FUNCTION awa.maintenance_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4715;
 -- Shared by the listeners that take turns in the line of idle workers.
 CREATE OR REPLACE FUNCTION awa.line_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4716;
@@ -18,7 +18,7 @@ CREATE OR REPLACE FUNCTION awa.line_lock() RETURNS int LANGUAGE sql IMMUTABLE RE
 CREATE OR REPLACE FUNCTION awa.queue_limit_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4717;
 -- Held while a job takes a permit of its concurrency key.
 CREATE OR REPLACE FUNCTION awa.key_place_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4718;
--- Shared by the steps of operations, and held exclusively by a freeze.
+-- The barrier of awa.lock_gate that the steps of operations share, and that a freeze takes alone.
 CREATE OR REPLACE FUNCTION awa.operations_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4719;
 -- Shared by the transactions of one worker, so that the leader can find them if the worker freezes.
 CREATE OR REPLACE FUNCTION awa.runtime_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4720;

@@ -24,9 +24,8 @@ BEGIN
 END $$;
 
 -- Locks the barrier of maintenance or of operations until the transaction ends, and returns whether
--- it did. Older programs call this function, so it keeps its name, like its tables.
--- params: mode: shared, alone, or try (alone, without waiting)
--- The table lock excludes other transactions. The advisory lock is only for the previous release.
+-- it did. A barrier is a table without rows.
+-- params: class (which barrier); key (unused); mode: shared, alone, or try (alone, without waiting)
 CREATE OR REPLACE FUNCTION awa.lock_gate(p_class int, p_key int, p_mode text) RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
@@ -36,13 +35,6 @@ BEGIN
                    CASE p_mode WHEN 'shared' THEN 'ROW SHARE MODE'
                                WHEN 'alone' THEN 'EXCLUSIVE MODE'
                                WHEN 'try' THEN 'EXCLUSIVE MODE NOWAIT' END);
-    PERFORM FROM awa.bypassed_locks b WHERE b.class = p_class AND b.key = p_key;
-    IF FOUND THEN RETURN true; END IF;
-    CASE p_mode
-        WHEN 'shared' THEN PERFORM pg_advisory_xact_lock_shared(p_class, p_key);
-        WHEN 'alone' THEN PERFORM pg_advisory_xact_lock(p_class, p_key);
-        WHEN 'try' THEN RETURN pg_try_advisory_xact_lock(p_class, p_key);
-    END CASE;
     RETURN true;
 EXCEPTION WHEN lock_not_available THEN
     IF p_mode <> 'try' THEN RAISE; END IF;
@@ -68,9 +60,8 @@ BEGIN
             SELECT lock_id FROM held h,
                  jsonb_build_array(h.pid, h.classid::int, h.objid::int) lock_id
              WHERE h.locktype = 'advisory' AND h.objsubid = 2 AND h.granted
-               AND h.classid IN (awa.migration_lock(), awa.lane_lock(), awa.maintenance_lock(),
-                                 awa.queue_limit_lock(), awa.key_place_lock(),
-                                 awa.operations_lock())
+               AND h.classid IN (awa.migration_lock(), awa.lane_lock(), awa.queue_limit_lock(),
+                                 awa.key_place_lock())
                AND (reading = 1 OR lock_id IN (SELECT unnest(candidates)))
                AND ((h.virtualtransaction,
                      h.classid IN (awa.lane_lock(), awa.queue_limit_lock())) NOT IN (
@@ -92,8 +83,8 @@ BEGIN
     RETURN QUERY SELECT (s ->> 0)::int, (s ->> 1)::int, (s ->> 2)::int FROM unnest(candidates) s;
 END $$;
 
--- Stops using the advisory lock of a lane, queue or barrier if another program holds it. It is used
--- again after an hour if it is free, because a row lock makes even an idle claim write.
+-- Stops using the advisory lock of a lane or queue if another program holds it. It is used again
+-- after an hour if it is free, because a row lock makes even an idle claim write.
 -- bound: delays claims for at most the lock_timeout, and only if there is something to switch
 CREATE OR REPLACE FUNCTION awa.bypass_foreign_locks() RETURNS void
 LANGUAGE plpgsql VOLATILE SET lock_timeout = '500ms' AS $$
@@ -103,9 +94,7 @@ DECLARE
           FROM (SELECT l.class, l.key FROM awa.foreign_locks() l
                 INTERSECT (SELECT awa.lane_lock(), l.lane_id FROM awa.lanes l
                            UNION ALL SELECT awa.queue_limit_lock(), hashtext(m.queue)
-                                       FROM awa.queue_meta m
-                           UNION ALL VALUES (awa.maintenance_lock(), hashtext('maintenance')),
-                                            (awa.operations_lock(), 0))) f
+                                       FROM awa.queue_meta m)) f
           FULL JOIN awa.bypassed_locks b USING (class, key)
          WHERE b.since IS NULL OR (f.key IS NULL AND b.since < now() - interval '1 hour'));
 BEGIN
