@@ -106,6 +106,8 @@ class ParsedOperation:
         """Check the kind, the filter and the spec. Raises `ValidationError`."""
         kind = base.get(op_kind)
         job_filter = JobFilter.parse(filter)
+        if kind.erases_records and job_filter.compares_args:  # it must not leave any job unread
+            job_filter = job_filter.model_copy(update={"large_args": "include"})
         checked = kind.parse(spec).for_filter(job_filter)
         refuse_copied(filter=job_filter.to_json(), spec=checked.to_json())
         kind.check_filter(job_filter, checked.states)
