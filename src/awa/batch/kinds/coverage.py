@@ -10,6 +10,7 @@ from awa.batch.kinds.effects import Effect
 # These effects are the same whichever kind has them. The others depend on the value that is set:
 # a policy for edits of arguments isn't one for tags.
 _FATES: Final = Effect.STOPS | Effect.MERGES | Effect.DELETES | Effect.RERUNS
+# Other names for a kind, which stored policies may contain.
 _OTHER_COMMANDS: Final = {
     "drain": "cancel",
     "queue drain": "cancel",
