@@ -97,13 +97,6 @@ async def test_dump_has_nothing_of_an_erased_workflow(shop, database_url, pg_bin
     assert await shop.stored() == 0
 
 
-async def test_children_of_an_erased_workflow_are_cancelled(shop):
-    job = await shop.started(shop.season, 2)
-    await shop.operate("erase", {"ids": [job]})
-    await shop.lead()
-    assert await shop.states("charge") == {"cancelled": 4}
-
-
 async def test_erased_child_that_waits_fails_its_step(shop):
     job = await shop.started(shop.careful)
     await shop.operate("erase", {"workflow_id": job})

@@ -406,7 +406,7 @@ class PreviewSummary(TypedDict):
         int, "jobs that are left out, because the filter can't evaluate their arguments"
     ]
     descendants: Annotated[
-        int | None, "under an approval policy: other jobs that change with their workflows"
+        int | None, "for an erasure or under a policy: other jobs that change with their workflows"
     ]
     sample: Annotated[
         list[_Object], "the first matched jobs, ordered by id; `after` has new values"
@@ -475,7 +475,8 @@ class BulkPreview(Preview):
         unchecked: The number of jobs left out because the filter can't evaluate their arguments.
         unmatched: For a list of values or IDs, the entries that select no job.
         consequences: The effects on jobs with ties (constraints such as a hold or a key).
-        descendants: Under an approval policy, how many other jobs change with their workflows.
+        descendants: For an erasure, or under an approval policy: how many other jobs change with
+            their workflows. An erasure adds them to its `total_matched` while it runs.
         moves: How the settings of the jobs' old and new queues differ.
         times: When the jobs are due or have ended, before and after the change.
         op_kind: The kind of operation.

@@ -256,8 +256,6 @@ async def test_records_keep_what_belongs_to_other_jobs(
     repair = await operate(conn, runner, "edit_args", {"set": {"bucket": "prod"}}, {"kind": "work"})
     report = await operate(conn, runner, "set_priority", {"priority": 1}, listed)
     assert "unmatched_values" in await found()
-    seen = await preview(conn, "erase", where, {})
-    assert f"at least {2 if where is HERS else 1} operation" in seen["warnings"][-1]
     await operate(conn, runner, "erase", {}, where)
     assert await found() == set()
     assert "nobody" in (await list_reports.of_operation(conn, report["id"]))["no_job"]

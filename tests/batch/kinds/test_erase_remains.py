@@ -147,3 +147,43 @@ async def test_report_finds_a_value_in_jobs_of_every_state(conn, runner):
     assert {str(ids[state]) for state in ids.keys() - without_text} == {
         *done["remains"]["job"]["names"]
     }
+
+
+@pytest.mark.parametrize("other", ["acme-eu", "acme_2", "eu-acme", "acme:eu", "acme labs"])
+@pytest.mark.parametrize("by", ["tag", "args_contains", "args_in", "context_in"])
+async def test_report_never_names_a_tenant_with_a_longer_name(conn, runner, client, by, other):
+    labels = {
+        "tags": [f"tenant:{other}".replace(" ", ".")],
+        "metadata": {"_awa_context": {"tenant": other}},
+    }
+    args = {"tenant": other}
+    await conn.execute("SELECT awa.enqueue('work', %s::json)", [json.dumps(args)])
+    await conn.execute(
+        "UPDATE awa.ready_entries SET tags = %s, metadata = %s",
+        [labels["tags"], Jsonb(labels["metadata"])],
+    )
+    await client.set_cron_job("nightly", "@daily", args, kind="k", tags=labels["tags"])
+    await conn.execute(
+        "UPDATE awa.cron_jobs SET options = options || %s",
+        [Jsonb({"metadata": labels["metadata"]})],
+    )
+    listed = {"path": "tenant", "values": ["acme"]}
+    wanted = {"tag": "tenant:acme", "args_contains": {"tenant": "acme"}}.get(by, listed)
+    assert (await operate(conn, runner, "erase", {}, {by: wanted}))["remains"] == {}
+
+
+async def test_report_only_counts_the_records_of_others_with_the_same_number(conn, runner, world):
+    await world.enqueue(args_json=json.dumps({"customer": 1816, "amount": 1815}))
+    await schedule(conn, "bill", {"customer": 1816, "amount": 1815}, retired=False)
+    (unowned,) = await world.enqueue(tags=["customer-1815"])
+    done = await operate(conn, runner, "erase", {}, {"args_contains": {"customer": 1815}})
+    assert done["remains"] == {
+        "job": {"count": 1, "names": [str(unowned)]},
+        "shared": {"count": 2, "names": []},
+    }
+
+
+async def test_report_names_the_jobs_of_others_with_an_erased_address(conn, runner, world):
+    (job,) = await world.enqueue(args_json=json.dumps({"customer": "bob", "cc": ADA}))
+    done = await operate(conn, runner, "erase", {}, HERS)
+    assert done["remains"] == {"job": {"count": 1, "names": [str(job)]}}

@@ -1,4 +1,4 @@
-"""The filter `anywhere` finds a value as a whole word in any argument, result or error."""
+"""The filter `anywhere` finds a value as a whole word in any part of a job."""
 
 import base64
 import json
@@ -6,6 +6,7 @@ import pickle
 
 import pytest
 
+from awa.batch.previewing.preview import preview
 from awa.core.errors import Forbidden
 from awa.core.query.filter import JobFilter
 from awa.core.query.redaction.masking import NO_MASK, masking
@@ -69,6 +70,23 @@ async def test_an_erasure_finds_arguments_results_and_errors(conn, pool, world):
     done = await operate(conn, await new_runner(conn, pool), "erase", {}, {"anywhere": "1815"})
     assert (done["processed"], done["filter"]) == (3, {"anywhere": "(erased)"})
     assert await value(conn, "SELECT array_agg(queue) FROM awa.jobs") == ["other"]
+
+
+@pytest.mark.parametrize(("name", "longer"), [(ADA, f"n{ADA}"), ("acme", "acme-eu")])
+async def test_an_erasure_finds_tags_context_and_metadata(conn, pool, world, name, longer):
+    for queue, text in {"erased": name, "kept": longer}.items():
+        await world.enqueue(queue=queue, tags=["new", f"user:{text}"])
+        await world.enqueue(queue=queue, metadata={"_awa_context": {"user": text}})
+        await world.enqueue(queue=queue, metadata={"import": {"by": [text]}})
+    assert (await preview(conn, "erase", {"anywhere": name}, {}))["total_matched"] == 3
+    done = await operate(conn, await new_runner(conn, pool), "erase", {}, {"anywhere": name})
+    assert (done["processed"], done["remains"]) == (3, {})
+    assert await value(conn, "SELECT array_agg(queue) FROM awa.jobs") == ["kept"] * 3
+
+
+async def test_the_metadata_of_awa_itself_is_not_searched(conn, world):
+    await world.enqueue(metadata={"_awa_enqueued_by": 1815})
+    assert (await preview(conn, "erase", {"anywhere": "1815"}, {}))["total_matched"] == 0
 
 
 def test_only_admins_may_use_it_even_if_nothing_is_hidden():

@@ -114,11 +114,12 @@ async def _totals(conn: Connection, change: Change, jobs: Candidates) -> _Totals
 async def _count_for_policy(
     conn: Connection, subject: PlanSubject, change: Change, jobs: Candidates
 ) -> tuple[int | None, str | None]:
-    """Return the descendants that an approval policy counts, and why these jobs need approval."""
-    if await approval.policy(conn) is None:
+    """Return the descendants that a policy or an erasure counts, and why they need approval."""
+    has_policy = await approval.policy(conn) is not None
+    if not (has_policy or change.spec.erases_records):
         return None, None
     descendants = await count_descendants(conn, subject, jobs.read)
-    if change.is_rule:
+    if change.is_rule or not has_policy:
         return descendants, None
     return descendants, await indirect_stops.reason(conn, subject, jobs, descendants)
 

@@ -1,12 +1,13 @@
 """The last phase of an erasure, after its last chunk.
 
 It reports the *remains*: the places where erased data still occurs. Each call of `is_done` does one
-page of this work, and stores its progress in the operation's cursor.
+page of this work, and stores its progress.
 
-1. Note the copies that reruns have made of the erased jobs.
-2. Walk through all jobs, from the newest. Erase what other jobs contain of the erased Celery
+1. Add the `descendants` of erased workflows as items, which further chunks erase.
+2. Note the copies that reruns have made of the erased jobs.
+3. Walk through all jobs, from the newest. Erase what other jobs contain of the erased Celery
    tasks, and note where the values of the filter still occur.
-3. Remove matching retired schedules, search the records other than jobs, and store the report.
+4. Remove matching retired schedules, search the records other than jobs, and store the report.
 """
 
 import time
@@ -14,7 +15,7 @@ from typing import Final, NotRequired, TypedDict
 
 from psycopg.types.json import Jsonb
 
-from awa.batch.erasing import traces
+from awa.batch.erasing import descendants, traces
 from awa.batch.erasing.remains import COPY, NAMES_MAX_COUNT, UNSEARCHED, VALUES_MAX_COUNT, Remains
 from awa.batch.kinds import KINDS, Kind
 from awa.batch.operation import BatchOperation
@@ -51,6 +52,8 @@ async def is_done(conn: Connection, operation: BatchOperation, pace: AdaptiveBat
     kind = KINDS.get(operation.op_kind, Kind)  # an unknown kind erases nothing
     if not kind.erases_records:
         return True
+    if not await descendants.are_listed(conn, operation.id, pace):
+        return False
     began_s = time.perf_counter()
     params = {"id": operation.id}
     (work,) = await run.rows(
@@ -122,7 +125,7 @@ async def _page(
             return progress | {"tries": tries + 1}
         _add(occurrences, [{"place": "locked", "name": None}])
     if values:
-        _add(occurrences, await run.rows(conn, "awa.remains_in_jobs", ids | {"values": values}))
+        _add(occurrences, await run.rows(conn, "awa.remains_in_range", params | {"values": values}))
     return progress | {"below_id": least, "tries": 0}
 
 

@@ -9,6 +9,7 @@ from awa.core.units.formatting import quantity
 VALUES_MAX_COUNT: Final = 100
 NAMES_MAX_COUNT: Final = 10
 COPY: Final = "copy"
+SHARED: Final = "shared"
 UNSEARCHED: Final = "unsearched"
 
 
@@ -72,6 +73,11 @@ def _of_erasure(remains: Remains) -> list[str]:
         messages.append(
             f"A rerun has copied erased data into {quantity(entry['count'])}{_names(entry)}. "
             "To erase the copies too, select them by id."
+        )
+    if entry := remains.get(SHARED):
+        messages.append(
+            f"The same value occurs in {quantity(entry['count'], 'record')} of others, such as an "
+            "amount in their jobs or schedules. To check the jobs, search with anywhere:VALUE."
         )
     messages += [text for place, text in _GAPS.items() if place in remains]
     return messages or [

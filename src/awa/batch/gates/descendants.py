@@ -1,4 +1,4 @@
-"""Count the descendants of workflows, which an approval policy adds to an operation's jobs."""
+"""Count the descendants of workflows, for approval policies and the previews of erasures."""
 
 from collections.abc import Awaitable, Callable
 from uuid import UUID
@@ -21,7 +21,11 @@ async def count_descendants(
     """
     # An undo may undo another one, so it can go either way.
     is_undo = subject.op_kind == UNDO
-    fate = get(subject.spec["op_kind"] if is_undo else subject.op_kind).descendants
+    kind = get(subject.spec["op_kind"] if is_undo else subject.op_kind)
+    if kind.erases_records:
+        (counted,) = await read(conn, "erasing/count_descendants", operation=confirmed_for)
+        return int(counted["jobs"])
+    fate = kind.descendants
     cancels, revives = (
         fate == word or (is_undo and bool(fate)) for word in ("cancelled", "revived")
     )

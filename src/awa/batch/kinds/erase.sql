@@ -41,7 +41,8 @@ WITH edit AS MATERIALIZED (
     SELECT j.id, j.args IS NOT NULL AND {filter} AS matches
       FROM edit e CROSS JOIN LATERAL (
            SELECT i.job_id AS id, (i.before ->> 'args')::json AS args,
-                  NULL::jsonb AS errors, NULL::jsonb AS metadata, NULL::text AS state
+                  NULL::jsonb AS errors, NULL::jsonb AS metadata, NULL::text[] AS tags,
+                  NULL::text AS state
              FROM awa.batch_operation_items i WHERE i.operation_id = e.id AND i.job_id > e.after
             ORDER BY i.job_id LIMIT %(rows)s) j
 ), to_erase AS MATERIALIZED (
@@ -53,24 +54,6 @@ SELECT e.id::text AS edit, (SELECT count(*) FROM page) AS walked,
        (SELECT max(p.id) FROM page p HAVING count(*) = %(rows)s) AS after,
        awa.erase_records(%(id)s, f.ids, e.id) IS NULL AS erased
   FROM edit e, to_erase f
-
-
--- name: erased_records
--- Counts the operations that have erasable values, and selected one of the first matching jobs.
--- index: the indexes of {jobs}; batch_operation_items primary key
--- bound: for each such operation, a probe for each of 5,000 jobs
--- params: the parameters of the filter
-WITH matching AS MATERIALIZED (
-    SELECT ARRAY(SELECT j.id FROM {jobs} j WHERE {filter} LIMIT 5000) AS ids
-), valued AS MATERIALIZED (
-    SELECT o.id FROM awa.batch_operations o
-     WHERE o.op_kind <> 'erase'
-       AND (o.filter <> awa.erased_values(o.filter) OR o.spec <> awa.erased_values(o.spec)
-            OR o.trial -> 'errors' <> '[]')
-)
-SELECT count(*) AS operations FROM valued o, matching m
- WHERE EXISTS (SELECT FROM awa.batch_operation_items i
-                WHERE i.operation_id = o.id AND i.job_id = ANY (m.ids) OFFSET 0)
 
 
 -- name: unerased_twins

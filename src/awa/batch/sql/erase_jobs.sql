@@ -22,10 +22,15 @@ DECLARE
     erased bigint[];
     others bigint[];
     gone bigint[];
+    first_workflow bigint;
 BEGIN
     PERFORM awa.require_read_committed();
     PERFORM awa.erase_unmatched(p_ids || p_running || p_completed);
     PERFORM awa.note_erased_tasks(p_operation, p_ids || p_running || p_completed);
+    -- A workflow that has just continued as new has no journal, but may have children.
+    first_workflow := (SELECT min(j.id) FROM (SELECT k.id, k.metadata FROM awa.stored_jobs k
+                                               WHERE k.id = ANY (p_ids || p_running || p_completed)
+                                              OFFSET 0) j WHERE j.metadata ? '_awa_workflow');
     -- A response locks its callback and then waits for the job, so waiting here could deadlock.
     busy := ARRAY(SELECT c.job_id FROM awa.callbacks c
                    WHERE c.job_id = ANY (p_ids) AND c.callback_id NOT IN (
@@ -47,6 +52,11 @@ BEGIN
     erased := ARRAY(SELECT unnest(erased || others) UNION SELECT unnest(taken.ids));
     others := ARRAY(SELECT unnest(p_rest || busy) EXCEPT SELECT unnest(erased));
     gone := awa.gone_jobs(others);
+    INSERT INTO awa.descendant_searches AS search (operation_id, after_id)
+    SELECT p_operation, min(w.id)
+      FROM unnest(awa.with_journal(erased || gone) || first_workflow) w(id)
+    HAVING min(w.id) IS NOT NULL
+    ON CONFLICT (operation_id) DO UPDATE SET after_id = least(search.after_id, excluded.after_id);
     PERFORM awa.erase_traces(p_operation, erased || gone);
     PERFORM awa.pause_point('erase.before_end');
     RETURN QUERY
@@ -54,6 +64,14 @@ BEGIN
     UNION ALL SELECT unnest(gone), 'not_found'
     UNION ALL (SELECT unnest(others), 'locked' EXCEPT SELECT unnest(gone), 'locked');
 END $$;
+
+-- Returns the workflow that has started a job, as a child or with awa.on_cancel, or null.
+CREATE OR REPLACE FUNCTION awa.workflow_of(p_metadata jsonb) RETURNS bigint
+LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    RETURN CASE WHEN p_metadata ->> '_awa_parent' ~ '^[0-9]{1,18}$'
+                THEN (p_metadata ->> '_awa_parent')::bigint
+                WHEN p_metadata ->> '_awa_compensates' ~ '^[0-9]{1,18}$'
+                THEN (p_metadata ->> '_awa_compensates')::bigint END;
 
 -- Deletes the arguments of these jobs from the reports of unmatched values.
 -- index: the indexes of awa.job_places; unmatched_values primary key

@@ -52,7 +52,7 @@ BEGIN
 END $$;
 
 -- Returns the jobs in a range of ids that have one of the values, and the edits that keep such a
--- value for an undo.
+-- value for an undo. A longer name that contains a value doesn't count.
 -- index: the indexes of awa.job_places; each table's index on job_id or workflow_id
 -- bound: the range
 CREATE OR REPLACE FUNCTION awa.remains_in_jobs(p_values text[], p_from bigint, p_below bigint)
@@ -63,21 +63,20 @@ LANGUAGE sql STABLE SET enable_seqscan = off AS $$
     )
     SELECT 'job', j.id::text FROM awa.job_places j
      WHERE j.id = ANY ((SELECT ids FROM suspects)::bigint[])
-       AND (awa.row_mentions(j.args, j.errors, j.metadata, p_values)
-            OR j.tags <> '{}' AND awa.text_mentions(array_to_string(j.tags, ' '), p_values)
-            OR (j.metadata <> '{}' OR j.progress IS NOT NULL) AND awa.json_mentions(
-                   json_build_array(
-                       j.metadata - '{celery,_awa_parent,_awa_workflow,_awa_awaits}'::text[]
-                           - '{_awa_enqueued_by,_awa_keep,_awa_timeout}'::text[],
-                       awa.own_metadata(j.metadata),  -- with the headers of a Celery task
-                       j.metadata #> '{celery,stamps}', j.progress - 'percent'), p_values))
+       AND (awa.labels_mention(j.tags, j.metadata, p_values)
+            OR CASE WHEN awa.row_mentions(j.args, j.errors, j.metadata, p_values)
+                    THEN awa.row_mentions(
+                        awa.without_longer_names(j.args::text, p_values)::json,
+                        awa.without_longer_names(j.errors::text, p_values)::jsonb,
+                        awa.without_longer_names(j.metadata::text, p_values)::jsonb, p_values) END
+            OR j.progress IS NOT NULL AND awa.json_names((j.progress - 'percent')::json, p_values))
     UNION
     SELECT 'job', k.job_id::text
       FROM (SELECT job_id, concurrency_key FROM awa.ready_entries
             UNION ALL SELECT job_id, concurrency_key FROM awa.deferred_jobs
             UNION ALL SELECT job_id, concurrency_key FROM awa.finished_jobs) k
      WHERE k.job_id = ANY ((SELECT ids FROM suspects)::bigint[]) AND k.concurrency_key IS NOT NULL
-       AND awa.text_mentions(k.concurrency_key, p_values)
+       AND awa.text_names(k.concurrency_key, p_values)
     UNION
     SELECT 'job', r.job_id::text
       FROM (SELECT * FROM awa.job_records
@@ -86,23 +85,87 @@ LANGUAGE sql STABLE SET enable_seqscan = off AS $$
        AND CASE WHEN lower(coalesce(r.doc::text, encode(r.bytes, 'escape')))
                      LIKE ANY ((SELECT awa.mention_patterns(p_values))::text[])
                      OR encode(r.bytes, 'escape') ~* '[0-9]e[-+]?[0-9]+([^0-9a-z"-]|$)'  -- 1e3
-                THEN awa.json_mentions(r.doc, p_values) OR awa.bytes_mention(r.bytes, p_values) END
+                THEN awa.json_names(r.doc, p_values) OR awa.bytes_mention(r.bytes, p_values) END
     UNION
     SELECT 'job', v.workflow_id::text FROM awa.workflow_values v
      WHERE v.job_id >= p_from AND v.job_id < p_below
-       AND awa.json_mentions(json_build_array(v.value, v.error -> 'error'), p_values)
+       AND awa.json_names(json_build_array(v.value, v.error -> 'error'), p_values)
     UNION
     SELECT 'operation', o.id::text FROM awa.batch_operations o
      WHERE 'edit_args' IN (o.op_kind, o.spec ->> 'op_kind') AND EXISTS (
            SELECT FROM awa.batch_operation_items i
             WHERE i.operation_id = o.id AND i.job_id >= p_from AND i.job_id < p_below
-              AND awa.json_mentions((i.before ->> 'args')::json, p_values) OFFSET 0)
+              AND awa.json_names((i.before ->> 'args')::json, p_values) OFFSET 0)
     UNION
     SELECT 'operation', o.id::text FROM awa.batch_operations o
      WHERE 'set_concurrency' IN (o.op_kind, o.spec ->> 'op_kind') AND EXISTS (
            SELECT FROM awa.batch_operation_items i
             WHERE i.operation_id = o.id AND i.job_id >= p_from AND i.job_id < p_below
-              AND awa.text_mentions(i.before ->> 'concurrency_key', p_values) OFFSET 0);
+              AND awa.text_names(i.before ->> 'concurrency_key', p_values) OFFSET 0);
+$$;
+
+-- Returns what a job has instead of an erasure's values, where its filter looks for them: in the
+-- same argument, at the same path of the metadata, or in a tag with the same text before the colon.
+CREATE OR REPLACE FUNCTION awa.other_labels(
+    p_filter jsonb, p_values text[], p_args json, p_tags jsonb, p_metadata jsonb) RETURNS text[]
+LANGUAGE sql STABLE AS $$
+    WITH RECURSIVE contained(path, part) AS (
+        SELECT '{}'::text[], p_filter -> 'args_contains'
+        UNION ALL
+        SELECT c.path || e.key, e.value
+          FROM contained c, jsonb_each(CASE jsonb_typeof(c.part) WHEN 'object' THEN c.part END) e
+    ), labels(label) AS (
+        SELECT awa.list_key(awa.readable_args(p_args) #> c.path) FROM contained c
+         WHERE jsonb_typeof(c.part) IN ('string', 'number')
+        UNION ALL
+        SELECT awa.listed_key(p_args, p_filter #>> '{args_in,path}')
+        UNION ALL
+        SELECT awa.metadata_key(p_metadata, awa.metadata_path(source.prefix || (listed ->> 'path')))
+          FROM (VALUES ('context_in', 'context:'), ('metadata_in', 'meta:')) source(field, prefix),
+               jsonb_path_query(p_filter -> source.field, '$[*]') listed
+        UNION ALL
+        SELECT tag #>> '{}'
+          FROM jsonb_path_query(p_tags, '$[*]') tag,
+               jsonb_path_query(awa.only_keys(p_filter, '{tag,tags_any,tags_all}'), '$.*[*]') wanted
+         WHERE substring(tag #>> '{}' FROM '^[^:]*:') = substring(wanted #>> '{}' FROM '^[^:]*:')
+    )
+    SELECT ARRAY(SELECT l.label FROM labels l
+                  WHERE lower(l.label COLLATE "default")
+                        NOT IN (SELECT lower(v COLLATE "default") FROM unnest(p_values) v));
+$$;
+
+-- Returns under which place an erasure reports a job or a schedule that has one of its values.
+-- Somebody else's is only counted, as `shared`, because a number or a word can occur by chance. If
+-- the owner's own name explains the match, the result is null. An address is always reported.
+-- params: the place for the erased owner's; the result of awa.other_labels; the erased values
+CREATE OR REPLACE FUNCTION awa.place_of_remains(p_place text, p_others text[], p_values text[])
+RETURNS text
+LANGUAGE sql IMMUTABLE
+    RETURN CASE WHEN coalesce(p_others, '{}') = '{}'
+                     OR EXISTS (SELECT FROM unnest(p_values) v WHERE v LIKE '_%@_%') THEN p_place
+                WHEN NOT EXISTS (SELECT FROM unnest(p_others) label
+                                  WHERE awa.text_mentions(label, p_values)) THEN 'shared' END;
+
+-- As awa.remains_in_jobs, without the names of jobs that belong to somebody else.
+-- index: the indexes of awa.remains_in_jobs
+-- bound: the range
+CREATE OR REPLACE FUNCTION awa.remains_in_range(
+    p_operation uuid, p_values text[], p_from bigint, p_below bigint)
+RETURNS TABLE (place text, name text)
+LANGUAGE sql VOLATILE SET enable_seqscan = off AS $$
+    WITH found AS MATERIALIZED (
+        SELECT * FROM awa.remains_in_jobs(p_values, p_from, p_below)
+    ), jobs AS MATERIALIZED (
+        SELECT j.id::text AS name, awa.place_of_remains('job', awa.other_labels(
+                   (SELECT awa.erasure_filter(p_operation)), p_values, j.args, to_jsonb(j.tags),
+                   j.metadata), p_values) AS place
+          FROM awa.job_places j
+         WHERE j.id = ANY (ARRAY(SELECT f.name::bigint FROM found f WHERE f.place = 'job'))
+    )
+    SELECT 'shared', NULL FROM jobs j WHERE j.place = 'shared'
+    UNION ALL
+    (SELECT * FROM found
+     EXCEPT SELECT 'job', j.name FROM jobs j WHERE j.place IS DISTINCT FROM 'job');
 $$;
 
 -- Returns the texts that people and programs have stored outside of jobs, except for the filter of
@@ -157,14 +220,24 @@ LANGUAGE sql VOLATILE SET enable_seqscan = on SET enable_hashjoin = on AS $$
         SELECT s.place, s.name, (v #>> '{}') COLLATE "default" AS text
           FROM awa.stored_texts(p_operation) s, jsonb_path_query(s.doc, 'strict $.**') v
          WHERE jsonb_typeof(v) IN ('string', 'number')
+    ), found AS MATERIALIZED (
+        SELECT t.place, t.name, bool_or(awa.text_mentions(t.name, ARRAY[w.value])) AS is_in_name
+          FROM texts t
+         CROSS JOIN LATERAL regexp_split_to_table(lower(t.text), '[^[:alnum:]]+') k(word)
+          JOIN searched w ON w.word = k.word AND awa.text_names(t.text, ARRAY[w.value])
+         GROUP BY t.place, t.name
+    ), placed AS MATERIALIZED (
+        SELECT f.name, f.is_in_name, awa.place_of_remains(f.place, (
+                   SELECT awa.other_labels(awa.erasure_filter(p_operation), e.all_values, c.args,
+                                           c.options -> 'tags', c.options -> 'metadata')
+                     FROM awa.cron_jobs c WHERE f.place = 'schedule' AND c.name = f.name),
+                   e.all_values) AS place
+          FROM found f, (SELECT array_agg(w.value) FROM searched w) e(all_values)
     )
-    SELECT t.place, CASE WHEN t.place = 'revocation' THEN NULL  -- its key has the value
-                         WHEN t.place IN ('schedule', 'queue')
-                          AND bool_or(awa.text_mentions(t.name, ARRAY[w.value]))
-                         THEN '(erased)' ELSE t.name END
-      FROM texts t CROSS JOIN LATERAL regexp_split_to_table(lower(t.text), '[^[:alnum:]]+') k(word)
-      JOIN searched w ON w.word = k.word AND awa.text_mentions(t.text, ARRAY[w.value])
-     GROUP BY t.place, t.name
+    SELECT p.place, CASE WHEN p.place IN ('revocation', 'shared') THEN NULL  -- a key has the value
+                         WHEN p.place IN ('schedule', 'queue') AND p.is_in_name THEN '(erased)'
+                         ELSE p.name END
+      FROM placed p WHERE p.place IS NOT NULL
     UNION ALL
     SELECT 'operation', o.id::text FROM awa.batch_operations o
      WHERE o.id <> p_operation AND o.filter #> '{args_in,list}' IS NOT NULL AND EXISTS (

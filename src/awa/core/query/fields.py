@@ -445,23 +445,24 @@ FIELDS: Final[dict[str, FilterField]] = {
         "with a concurrency key that starts with {}",
         "key:{}*",
     ),
-    # Of the values that it reads, operations edit only the arguments.
+    # Of the values that it reads, operations edit only the arguments and the tags.
     "anywhere": FilterField(
         "(awa.row_mentions(j.args, j.errors, j.metadata, ARRAY[$value::text])"
+        " OR awa.labels_mention(j.tags, j.metadata, ARRAY[$value::text])"
         " OR awa.records_mention(j.id, j.state, ARRAY[$value::text]))",
         "that mention “{}” anywhere",
         Word(
             "anywhere",
             "text",
             "anywhere:ada@example.org",
-            "with this whole word in any argument, result or error; only for admins",
+            "with this whole word in arguments, results, errors, tags or metadata; only for admins",
         ),
         Trait.PERSONAL | Trait.ARGS | Trait.SCHEDULES | Trait.IN_URL,
-        columns=["args"],
+        columns=["args", "tags"],
         singular="that mentions “{}” anywhere",
         refusal="reads every value of a job, which would slow down each claim",
         topic="a value",
-        scan="reads the arguments, result and errors of each job that matches the other fields",
+        scan="reads every value of each job that matches the other fields",
         is_free_text=True,
     ),
     "text": FilterField(

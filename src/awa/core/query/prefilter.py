@@ -211,6 +211,8 @@ class _Builder:
             args=hint.both(_ARGS),
             errors=hint.both("j.errors::text"),
             canvas=hint.both(f"({CANVAS})"),
+            tags=hint.both("array_to_string(j.tags, ' ')"),
+            metadata=hint.both("j.metadata::text"),
             doc=hint.both("r.doc::text"),
             # This encoding keeps only ASCII as it is.
             bytes=hint.both("encode(r.bytes, 'escape')") if value.isascii() else "true",

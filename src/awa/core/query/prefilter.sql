@@ -11,6 +11,7 @@
 -- bound: the results and records in the range of ids, once
 -- params: from_id, before_id (null: all)
 {args} OR j.errors -> 0 IS NOT NULL AND {errors} OR {canvas}
+OR cardinality(j.tags) > 0 AND {tags} OR j.metadata <> jsonb_build_object() AND {metadata}
 OR j.id <@ (SELECT range_agg(int8range(r.job_id, r.job_id + 1))
               FROM (SELECT job_id, doc, bytes FROM awa.job_records
                     UNION ALL SELECT job_id, value, NULL FROM awa.job_results) r

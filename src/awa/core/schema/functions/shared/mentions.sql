@@ -122,6 +122,52 @@ BEGIN
                               '', 'g')), p_values));
 END $$;
 
+-- Returns a text in which the values aren't found if they are only a part of a longer name, such as
+-- acme in acme-eu or eu_acme. An ID with a digit may follow a word, as in customer-17, and
+-- addresses have the rules of awa.word_pattern. JSON stays valid.
+CREATE OR REPLACE FUNCTION awa.without_longer_names(p_text text, p_values text[]) RETURNS text
+LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+DECLARE
+    result text COLLATE "default" := p_text;
+    value text COLLATE "default";
+    quoted text COLLATE "default";
+BEGIN
+    FOREACH value IN ARRAY p_values LOOP
+        CONTINUE WHEN strpos(lower(result), lower(value)) = 0
+                      OR value ~ E'["\\\\@]|^[^[:alnum:]]';
+        quoted := regexp_replace(value, '[][^$.|?*+(){}]', E'\\\\\\&', 'g');
+        result := regexp_replace(
+            result,
+            concat('(?<![[:alnum:]])', quoted, '(?=[-_][[:alnum:]])',
+                   CASE WHEN value !~ '[0-9]' THEN '|(?<=[[:alnum:]][-_])' || quoted END),
+            E'\\&x', 'gi');
+    END LOOP;
+    RETURN result;
+END $$;
+
+-- As awa.json_mentions, without the longer names.
+CREATE OR REPLACE FUNCTION awa.json_names(p_doc json, p_values text[]) RETURNS boolean
+LANGUAGE sql STABLE
+    RETURN CASE WHEN awa.json_mentions(p_doc, p_values) THEN awa.json_mentions(
+                    awa.without_longer_names(p_doc::text, p_values)::json, p_values) ELSE false END;
+
+-- As awa.text_mentions, without the longer names.
+CREATE OR REPLACE FUNCTION awa.text_names(p_text text, p_values text[]) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN awa.text_mentions(awa.without_longer_names(p_text, p_values), p_values);
+
+-- Returns whether a job has one of the values in its tags, its context or its other metadata. These
+-- often say whose job it is, so a longer name doesn't count.
+CREATE OR REPLACE FUNCTION awa.labels_mention(p_tags text[], p_metadata jsonb, p_values text[])
+RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF (p_tags <> '{}' OR p_metadata <> '{}') IS NOT TRUE THEN RETURN false; END IF;
+    RETURN awa.json_names(
+        json_build_array(p_tags, awa.own_metadata(p_metadata), p_metadata -> '_awa_checkpoint'),
+        p_values);
+END $$;
+
 -- What other tables keep of a job, apart from job_results: Celery's result, the responses to its
 -- callbacks, and the steps and signals of a workflow. The results of children belong to them.
 CREATE OR REPLACE VIEW awa.job_records (job_id, doc, bytes) AS
