@@ -230,16 +230,8 @@ async def test_waits_slow_a_scan_only_if_its_queues_are_known(
     assert await slowed_by_waits(conn, monkeypatch, "mail") == slowed
 
 
-async def test_waits_do_not_slow_an_operation_that_holds_its_jobs(conn, runner, monkeypatch):
+async def test_waits_in_another_queue_slow_an_operation_with_a_hold(conn, runner, monkeypatch):
     await add_jobs(conn, 400)
     operation = await submit(conn, "cancel", {"queue": "default"}, {}, hold_jobs=True)
     await advance_to(conn, runner, operation, "running")
-    assert not await slowed_by_waits(conn, monkeypatch, "mail")
-
-
-async def test_operation_that_holds_its_jobs_ends_the_rests_at_once(conn, operation, monkeypatch):
     assert await slowed_by_waits(conn, monkeypatch, "mail")
-    guard = DispatchGuard(SETTINGS)
-    assert await checked(conn, guard)
-    await conn.execute("UPDATE awa.batch_operations SET hold_jobs = true")
-    assert (await checked(conn, guard), guard.rest) == (None, 0)

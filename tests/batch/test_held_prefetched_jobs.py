@@ -4,8 +4,11 @@ import asyncio
 
 import pytest
 
+from awa.batch.cli.preview import preview_text
 from awa.batch.gates import approval
+from awa.batch.previewing.preview import preview
 from awa.batch.running import steps
+from awa.batch.submitting.submit import submit
 from awa.core.engine import confirm
 from tests.batch.kit import WORK, add_jobs, check_sums, run_to_end, value
 from tests.batch.ordering import confirmed
@@ -13,7 +16,7 @@ from tests.fixtures.waiting import eventually
 
 pytestmark = pytest.mark.storage
 
-SPECS = {"cancel": {}, "move_queue": {"queue": "slow"}, "edit_args": {"set": {"v": 1}}}
+SPECS = {"move_queue": {"queue": "slow"}, "edit_args": {"set": {"v": 1}}}
 IS_CONFIRMING = """
     SELECT EXISTS (SELECT FROM pg_stat_activity
                     WHERE datname = current_database() AND wait_event = 'PgSleep')
@@ -29,7 +32,7 @@ async def claimed(conn, world, monkeypatch):
 
 
 @pytest.mark.parametrize("kind", SPECS)
-@pytest.mark.parametrize(("holds", "changed"), [(True, 4), (False, 3)])
+@pytest.mark.parametrize(("holds", "changed"), [(None, 4), (True, 4), (False, 3)])
 async def test_returned_job_is_changed_only_with_a_hold(
     conn, world, runner, claimed, *, kind, holds, changed
 ):
@@ -39,6 +42,22 @@ async def test_returned_job_is_changed_only_with_a_hold(
     operation = await check_sums(conn, operation["id"])
     assert (operation["total_matched"], operation["processed"]) == (changed, changed)
     assert operation["remaining"]["running"] == 1
+
+
+@pytest.mark.parametrize("kind", ["cancel", "erase", *SPECS])
+@pytest.mark.parametrize("term", [{"state": "available"}, {"state": "available", "attempt_lt": 1}])
+async def test_search_for_available_jobs_covers_the_returned_ones(
+    conn, world, runner, claimed, *, kind, term
+):
+    request = kind, WORK | term, SPECS.get(kind, {})
+    seen = await preview(conn, *request)
+    assert (seen["total_matched"], seen["prefetched"]) == (3, 2)
+    assert "2 more jobs" in preview_text(seen)
+    operation = await submit(conn, *request, plan_token=seen["plan_token"])
+    await world.finish(claimed, "returned")
+    assert await world.claim() == []
+    await run_to_end(runner)
+    assert (await check_sums(conn, operation["id"]))["processed"] == 5
 
 
 async def test_scan_waits_for_the_jobs_to_return(conn, world, runner, claimed, monkeypatch):
@@ -56,10 +75,13 @@ async def test_scan_waits_for_the_jobs_to_return(conn, world, runner, claimed, m
     assert (await check_sums(conn, operation["id"]))["processed"] == 5
 
 
-async def test_returned_jobs_never_exceed_an_approval_policy(conn, world, runner, claimed):
-    await approval.set_policy(conn, more_than=3)
-    operation = await confirmed(conn, "cancel", WORK, {}, hold_jobs=True)
+@pytest.mark.parametrize(("threshold", "changed"), [(3, 3), (5, 5)])
+async def test_returned_jobs_never_exceed_an_approval_policy(
+    conn, world, runner, claimed, *, threshold, changed
+):
+    await approval.set_policy(conn, more_than=threshold)
+    operation = await confirmed(conn, "move_queue", WORK, {"queue": "slow"})
     await world.finish(claimed, "returned")
     await run_to_end(runner)
     operation = await check_sums(conn, operation["id"])
-    assert (operation["state"], operation["processed"]) == ("completed", 3)
+    assert (operation["state"], operation["processed"]) == ("completed", changed)

@@ -15,7 +15,7 @@ from uuid import UUID, uuid4
 
 from awa.batch.controlling import control
 from awa.batch.gates import approval
-from awa.batch.operation import FINAL_OPERATION_STATES
+from awa.batch.operation import FINAL_OPERATION_STATES, operation_from_row
 from awa.batch.records import read
 from awa.batch.rows import Operation
 from awa.batch.running.runner import Runner
@@ -194,7 +194,11 @@ class _Part:
                     hint=hint,
                     details={"id": str(operation_id), "state": row["state"]},
                 )
-            if row["state"] in FINAL_OPERATION_STATES or monotonic() >= until_s:
+            if row["state"] in FINAL_OPERATION_STATES:
+                async with self.borrow() as conn:
+                    await control.release_parked(conn, operation_from_row(row))
+                return row
+            if monotonic() >= until_s:
                 return row
             if is_led or not await runner.guarded_step(asyncio.Event()):
                 await asyncio.sleep(pause.advance())

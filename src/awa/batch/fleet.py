@@ -5,7 +5,6 @@ from uuid import UUID
 
 from psycopg.types.json import Jsonb
 
-from awa.batch import holds
 from awa.batch.controlling import control
 from awa.batch.gates import approval
 from awa.batch.kinds.base import Kind
@@ -67,16 +66,6 @@ async def counts_by_state(target: Target, job_filter: JobFilter) -> dict[str, Co
     """Count the matching jobs by state."""
     counts = await each(target, lambda conn: query.counts_by_state(conn, job_filter))
     return totals_by_key(counts.values())
-
-
-async def can_hold(target: Target, job_filter: Row) -> bool:
-    """Return whether `hold_jobs` would hold the jobs of a filter in each reachable database."""
-    return all((await each(target, lambda conn: holds.is_possible(conn, job_filter))).values())
-
-
-async def may_hold(target: Target) -> bool:
-    """Return whether the role has the right to hold jobs in each reachable database."""
-    return all((await each(target, lambda conn: run.value(conn, "batch/may_hold"))).values())
 
 
 async def warnings(target: Target, spec: Kind) -> list[str]:

@@ -153,7 +153,8 @@ class OperationOptions(_CommonOptions, total=False):
         max_rows_per_second: The maximum number of jobs to process per second.
         not_before: The earliest time to start, with a time zone.
         max_jobs: The maximum number of jobs to select.
-        hold_jobs: Keep the matching jobs from starting until the operation reaches them.
+        hold_jobs: Keep the matching jobs from starting until the operation reaches them. By
+            default, the kind decides.
         trial: A canary run on a sample, such as `{"jobs": 50, "min_success": 0.9}`.
         plan_token: The token of a preview. Jobs that arrived after the preview are left out.
     """

@@ -208,6 +208,7 @@ class Operation(OperationSummary):
         first_operation: For a continuation, the ID of the first operation of its chain.
         chunks: The stored form of `chunk_times` (internal).
         cursor: Where its next step continues (internal).
+        hold_is_default: Whether its kind has decided `hold_jobs` (internal).
         keeps_places: Whether its items record the positions that an undo needs (internal).
         paced_until: When its rate limit allows the next chunk (internal).
         purge_began_at: When the deletion of its record began (internal).
@@ -225,6 +226,7 @@ class Operation(OperationSummary):
     not_before: datetime | None
     max_jobs: int | None
     hold_jobs: bool
+    hold_is_default: bool | None
     idempotency_key: str | None
     pending: int | None
     paused_from: str | None
@@ -405,6 +407,9 @@ class PreviewSummary(TypedDict):
     unchecked: Annotated[
         int, "jobs that are left out, because the filter can't evaluate their arguments"
     ]
+    prefetched: Annotated[
+        int, "up to so many more jobs can change, because a hold takes them back from workers"
+    ]
     descendants: Annotated[
         int | None, "for an erasure or under a policy: other jobs that change with their workflows"
     ]
@@ -473,6 +478,8 @@ class BulkPreview(Preview):
             undo. With `uncounted_states`, it is partial, and None instead of empty.
         uncounted_states: The states that `ineligible` lacks, because counting them would be slow.
         unchecked: The number of jobs left out because the filter can't evaluate their arguments.
+        prefetched: How many more jobs can change at most. Workers have claimed them, and the hold
+            takes back those that haven't started.
         unmatched: For a list of values or IDs, the entries that select no job.
         consequences: The effects on jobs with ties (constraints such as a hold or a key).
         descendants: For an erasure, or under an approval policy: how many other jobs change with

@@ -10,6 +10,7 @@ from uuid import UUID
 
 from pydantic import Field
 
+from awa.batch import holds
 from awa.batch.advice.general import with_limit
 from awa.batch.continuing.continuation import Continuation
 from awa.batch.controlling import approval_decisions, control
@@ -57,7 +58,6 @@ _BY_JOB_AND_DATABASE: Final = Cursor[tuple[int, str]](
     tuple[Annotated[int, Field(ge=1, le=JOB_ID_MAX)], str]
 )
 _COPIED: Final = (
-    "hold_jobs",
     "reason",
     "priority",
     "max_rows_per_second",
@@ -387,6 +387,7 @@ async def submit_missing(
         return operation
     _refuse_stopped(operation)
     options: Any = {name: value for name, value in operation.items() if name in _COPIED}
+    options["hold_jobs"] = holds.chosen_for(operation)
     options |= overrides | {"allow_all": True}
     if trial := operation["trial"]:
         options["trial"] = {"min_success": trial["min_success"]}

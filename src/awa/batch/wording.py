@@ -248,6 +248,14 @@ def pace(operation: Operation) -> str:
     return f"{rate}, operation priority {operation['priority']}"
 
 
+def prefetched(jobs: int) -> str:
+    """Return the sentence about the jobs that a hold may take back from workers."""
+    return (
+        f"Up to {quantity(jobs, 'more job')} can be changed, because the hold takes back the jobs "
+        "that workers have claimed but not started."
+    )
+
+
 def continuation(operation_id: object, options: Mapping[str, Any], *, in_fleet: bool) -> str:
     """Return the sentence that names the options of a continuation."""
     rate = options.get("max_rows_per_second")

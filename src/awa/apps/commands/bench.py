@@ -50,7 +50,7 @@ def bench(
 async def _bench(session: Session[AsyncClient], jobs: int, args_bytes: int, width: int) -> None:
     session.if_interrupted = (
         f"Interrupted. The queue {QUEUE} may still contain jobs. To cancel them: awa bulk cancel "
-        f"queue:{QUEUE} --hold-jobs"
+        f"queue:{QUEUE}"
     )
     phases = [await _enqueue(session, jobs, args_bytes), await _drain(session, jobs, width)]
     session.out.listing(phases, _COLUMNS, empty="")

@@ -17,7 +17,6 @@ from awa.apps.demo import accounts
 from awa.apps.demo.demo_output import DemoOutput
 from awa.apps.demo.load import FLOOD, PACE_VARIABLE, QUEUE, URGENT_KINDS, Plan, deliveries, jobs
 from awa.apps.demo.processes import Children
-from awa.batch import holds
 from awa.batch.cli.preview import preview_page
 from awa.batch.cli.render import result_page
 from awa.batch.operation import FINAL_OPERATION_STATES
@@ -100,7 +99,7 @@ class Demo:
         self._stage.command(f"awa queue limit {SLOW_QUEUE} --rate {SLOW_JOBS_PER_S}/s")
         await self._client.set_queue_limits(SLOW_QUEUE, rate_limit=SLOW_JOBS_PER_S)
         spec, job_filter = {"queue": SLOW_QUEUE}, {"tag": FLOOD}
-        command = f"awa bulk move tag:{FLOOD} --to {SLOW_QUEUE} {holds.OPTION}"
+        command = f"awa bulk move tag:{FLOOD} --to {SLOW_QUEUE}"
         self._stage.command(f"{command} --preview")
         async with self._client.connection() as conn:
             preview = await previews.preview(conn, "move_queue", job_filter, spec)
@@ -108,9 +107,7 @@ class Demo:
         self._stage.page({"preview": preview}, preview_page(brief))
         self._stage.command(f"{command} --yes --watch")
         began = time.monotonic()
-        move = await self._client.submit_batch_operation(
-            "move_queue", spec, job_filter, hold_jobs=True
-        )
+        move = await self._client.submit_batch_operation("move_queue", spec, job_filter)
         done = await self._wait("Advisories", self._urgent, self._plan.urgent)
         self._stage.say(f"After {time.monotonic() - began:.1f} s, all {done} advisories have run.")
         return await self._watch(move)

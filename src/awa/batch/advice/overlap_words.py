@@ -7,7 +7,6 @@ the consequence, and ends with the way to avoid it.
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from awa.batch import holds
 from awa.batch.advice.other_operations import OtherOperation
 from awa.batch.kinds import KINDS, Kind
 from awa.batch.kinds.cancel import Cancel
@@ -127,8 +126,6 @@ class Overlap:
             command = bulk_command("cancel", taken.to_json())
             if JobState.RUNNING in self.spec.states:
                 command = command.plus("--running")
-            if holds.is_surely_possible(taken.to_json()):
-                command = command.plus(holds.OPTION)
             text += f"To cancel them too, run afterwards: {command}"
         return self.other.warning(Code.JOBS_TAKEN, text)
 

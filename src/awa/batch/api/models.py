@@ -167,9 +167,10 @@ class Trial(BaseModel):
 class GatedOptions(Options):
     """How an operation with a filter runs."""
 
-    hold_jobs: StrictBool = Field(
-        default=False,
-        description="matching jobs don't start until the operation has reached them or has ended",
+    hold_jobs: StrictBool | None = Field(
+        default=None,
+        description="matching jobs don't start until the operation has reached them or has ended; "
+        "by default, the kind decides",
     )
     trial: Trial | None = Field(
         default=None,
@@ -289,6 +290,7 @@ class Preview(_Preview):  # type: ignore[misc, valid-type]
             "consequences": [],
             "descendants": None,
             "unchecked": 0,
+            "prefetched": 0,
             "sample": [{"id": 123, "kind": "send_email", "queue": "email", "state": "available"}],
             "breakdown": {"queue": {"email": 47000}, "state": {"available": 47000}},
             "moves": [

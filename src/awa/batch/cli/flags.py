@@ -77,8 +77,8 @@ class SubmitFlags(Flags):
         bool | None,
         rare_option(
             "--hold-jobs/--no-hold-jobs",
-            help="Keep the jobs from starting until they are changed. A cancellation proposes "
-            "this when it asks for confirmation.",
+            help="Keep the jobs from starting until they are changed. This is the default for "
+            "changes without which a job must not start, except with --max-jobs.",
         ),
     ] = None
     trial: Annotated[

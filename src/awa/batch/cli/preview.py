@@ -22,11 +22,9 @@ from awa.toolkit.cli.preview import breakdown_lines, sample_lines
 from awa.toolkit.hints import mentions_command, split_command
 
 
-def preview_page(
-    preview: Preview, max_jobs: int | None = None, remarks: Sequence[str] = ()
-) -> RenderableType:
+def preview_page(preview: Preview, max_jobs: int | None = None) -> RenderableType:
     """Show the preview of an operation or an undo. Its summary is the last line."""
-    return Group(*chain(*_sections(preview, max_jobs, remarks)))
+    return Group(*chain(*_sections(preview, max_jobs)))
 
 
 def preview_text(preview: Preview) -> str:
@@ -39,12 +37,10 @@ def outline_lines(lead: Outline) -> list[RenderableType]:
     return list(chain(*_outline_sections(lead)))
 
 
-def _sections(
-    preview: Preview, max_jobs: int | None = None, remarks: Sequence[str] = ()
-) -> list[list[RenderableType]]:
+def _sections(preview: Preview, max_jobs: int | None = None) -> list[list[RenderableType]]:
     """Return the parts of a preview, with the most important one last."""
     lead = outline(with_limit(preview, max_jobs))
-    more_remarks = map(Note, [*remarks, *_duration(preview["estimate"])])
+    more_remarks = map(Note, _duration(preview["estimate"]))
     lead = replace(lead, remarks=[*lead.remarks, *more_remarks])
     result = wording.prediction(preview["op_kind"], preview["spec"])
     if preview["op_kind"] == "move_queue" and [m["jobs"] for m in preview["moves"]] == [lead.jobs]:

@@ -6,7 +6,6 @@ import typer
 from rich.console import Group
 
 from awa.batch import wording
-from awa.batch.cli.hold_choice import NOTICE, NOTICE_FOR_THE_REST, HoldChoice
 from awa.batch.cli.preview import outline_lines, preview_page
 from awa.batch.cli.turn_choice import TurnChoice
 from awa.batch.kinds.base import KINDS, Verb, get
@@ -29,16 +28,13 @@ def ask(
     preview: Preview,
     planned: Count | None,
     max_jobs: int | None,
-    hold: HoldChoice | None,
     *,
     turn: TurnChoice,
 ) -> str | None:
     """Show a preview, ask for confirmation, and return its plan token. Raises NotConfirmed."""
     jobs = jobs_to_change(preview)
-    proposes_hold = hold is not None and hold.is_proposed
     has_turn = turn.applies_to(preview)
-    remarks = [NOTICE] if jobs and proposes_hold and not has_turn else []
-    out.show(preview_page(turn.to_show(preview), max_jobs, remarks))
+    out.show(preview_page(turn.to_show(preview), max_jobs))
     kind = KINDS.get(preview["op_kind"])
     if not (jobs or preview.get("unreachable") or (kind and kind.erases_records)):
         out.say("There is nothing to change, so nothing was submitted.")
@@ -46,8 +42,6 @@ def ask(
     jobs = min(jobs, max_jobs or jobs)
     if has_turn:  # its answer changes the summary
         turn.ask(out, preview)
-        if proposes_hold and turn.options().get("hold_jobs", True):
-            out.say(NOTICE_FOR_THE_REST if turn.leaves_jobs else NOTICE)
         result = wording.prediction(preview["op_kind"], preview["spec"])
         out.say(f"Up to {quantity(jobs)} would be {result}.", style="bold")
     question = (planned and offer_remaining(planned, jobs)) or "Submit"
@@ -59,7 +53,6 @@ async def ask_separately(
     out: Output,
     preview: Callable[..., Awaitable[Preview]],
     max_jobs: int | None,
-    hold: HoldChoice | None,
     *,
     turn: TurnChoice,
 ) -> tuple[str | None, list[Consequence]]:
@@ -73,10 +66,10 @@ async def ask_separately(
     others = await preview(*consent_cases) if consent_cases else full_preview
     more = jobs_to_change(full_preview) - jobs_to_change(others)
     if more <= 0 or not jobs_to_change(others):
-        return ask(out, full_preview, None, max_jobs, hold, turn=turn), []
+        return ask(out, full_preview, None, max_jobs, turn=turn), []
     announcement = f"The search also matches {quantity(more)} that you will be asked about next."
     announced = others | {"warnings": [*others["warnings"], announcement]}
-    ask(out, announced, None, max_jobs, hold, turn=turn)
+    ask(out, announced, None, max_jobs, turn=turn)
     shown_warnings = outline(others).warnings
     warnings = [note for note in outline(full_preview).warnings if note not in shown_warnings]
     out.say(f"\nWith {quantity(more, 'more job')}:", style="yellow")

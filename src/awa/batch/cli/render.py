@@ -10,13 +10,10 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from awa.batch import holds, service, wording
+from awa.batch import service, wording
 from awa.batch.cli import wait_reasons
 from awa.batch.cli.equivalent_command import bulk_words
-from awa.batch.continuing.continuation import Continuation
 from awa.batch.gates import approval, trial
-from awa.batch.kinds import KINDS
-from awa.batch.kinds.cancel import Cancel
 from awa.batch.operation import (
     FINAL_OPERATION_STATES,
     OperationState,
@@ -231,8 +228,6 @@ def _command(follow_up: FollowUp) -> Command:
         command = command.plus_option("--reason", reason)
     if follow_up.with_dead_letters:
         command = command.plus("--dead-letters", "include")
-    if follow_up.op_kind == Cancel.name and holds.is_surely_possible(selection):
-        command = command.plus(holds.OPTION)
     return command
 
 
@@ -266,12 +261,7 @@ async def show_remaining(session: Session, row: Operation) -> None:
     if arrived and (rule := arrivals.suggested_rule(row)):
         out.say(str(rule))
     if title := chain.offer(row):
-        keeps_running = {"running", "retryable"} & set(row["remaining"] or ())
         command = Command.of("bulk", "continue", short(row["id"]))
-        if Continuation(row).suggests_hold:
-            command = command.plus(holds.OPTION)
-        elif keeps_running and not row["hold_jobs"] and KINDS[row["op_kind"]].can_hold:
-            out.say("To keep such jobs from starting before they are changed, add --hold-jobs.")
         out.suggest(f"To {title.lower()}: ", command)
     if repaired := await session.call(repairs.to_retry, row):
         _show_unfinished(session, repaired, style="yellow")
@@ -369,7 +359,9 @@ def counts_table(row: Operation) -> RenderableType:
 def _hold(row: Operation) -> str | None:
     if not row["hold_jobs"]:
         return None
-    return "no longer" if row["finalized_at"] else "yes"
+    if row["finalized_at"] or row["state"] == OperationState.CANCELLING:
+        return "no longer"
+    return held_jobs.beginning(row) or "yes"
 
 
 def _paused(row: Operation) -> str | None:

@@ -11,11 +11,10 @@ from typing import Annotated, Any, Final, TypeVar, cast
 import orjson
 import typer
 
-from awa.batch import holds, kinds, service, wording
+from awa.batch import kinds, service, wording
 from awa.batch.advice.general import with_limit
 from awa.batch.cli.equivalent_command import bulk_words
 from awa.batch.cli.flags import All, Flags, SubmitFlags
-from awa.batch.cli.hold_choice import HoldChoice
 from awa.batch.cli.lists import save_unmatched
 from awa.batch.cli.preview import preview_page
 from awa.batch.cli.questions import ask, ask_separately, within
@@ -108,12 +107,8 @@ async def show_operation(
     count = bound(session, previews.preview, *arguments(operation))
     summary = await count(max_jobs=max_jobs, priority=priority)
     save_unmatched(context, session.out, summary)
-    hold = HoldChoice.of(operation.spec.name, context.params)
-    await hold.review(session, summary)
     summary = estimate.within_limits(summary, context.params)
     command = submit_command(context, operation, summary["spec"])
-    if hold.is_proposed:
-        command = command.plus(holds.OPTION)
     with_list_details = cast("Preview", {**summary, **list_read(context)})
     show_preview(session.out, with_list_details, command, max_jobs)
 
@@ -189,7 +184,6 @@ async def submit_one(
     if flags.plan is not None:  # reject an invalid token before counting and asking
         operation, planned = await _planned(session, operation, flags.plan, flags.reason)
     op_kind, job_filter, spec = arguments(operation)
-    hold = HoldChoice.of(op_kind, context.params)
 
     async def preview(*declined: Consequence) -> Preview:
         count = bound(
@@ -203,7 +197,6 @@ async def submit_one(
         summary = await count(leaving_out(job_filter, declined), spec)
         if after is None and not declined:
             save_unmatched(context, session.out, summary)
-        await hold.review(session, summary)
         return estimate.within_limits(summary, flags.options())
 
     if context.params.get("unmatched") and flags.yes and flags.plan and session.out.as_json:
@@ -211,13 +204,10 @@ async def submit_one(
     send = bound(session, submissions.submit, op_kind, allow_all=flags.all_, **flags.options())
 
     async def submit(*declined: Consequence, **options: Any) -> Operation:
-        options = {"hold_jobs": hold.is_held} | options
         row = await send(leaving_out(job_filter, declined), spec, **options)
         return cast("Operation", {**row, **list_read(context)})
 
-    return await _submit_confirmed(
-        session, preview, submit, flags, planned=planned, after=after, hold=hold
-    )
+    return await _submit_confirmed(session, preview, submit, flags, planned=planned, after=after)
 
 
 async def _planned(
@@ -288,7 +278,6 @@ async def _submit_confirmed(
     *,
     planned: Count | None = None,
     after: Operation | None = None,
-    hold: HoldChoice | None = None,
 ) -> Operation:
     out = session.out
     plan = flags.plan
@@ -312,9 +301,9 @@ async def _submit_confirmed(
         row = await _send_previewed(out, preview, send, max_jobs)
     else:
         if plan is None:
-            token, declined = await ask_separately(out, preview, max_jobs, hold, turn=turn)
+            token, declined = await ask_separately(out, preview, max_jobs, turn=turn)
         else:
-            token = ask(out, within(planned, await preview()), planned, max_jobs, hold, turn=turn)
+            token = ask(out, within(planned, await preview()), planned, max_jobs, turn=turn)
         try:
             row = await send(plan or token)
         except PlanDrifted as refused:
@@ -324,7 +313,7 @@ async def _submit_confirmed(
                 raise
             out.say(f"The jobs have changed: {drift.sentence()}.")
             planned = None if session.is_fleet else drift.planned
-            row = await send(ask(out, await preview(*declined), planned, max_jobs, hold, turn=turn))
+            row = await send(ask(out, await preview(*declined), planned, max_jobs, turn=turn))
     await _report(session, row, flags)
     return row
 

@@ -37,11 +37,6 @@ class TurnChoice:
         self.rivals = rivals
         self.goes_first = answer == rivals.to_go_first
 
-    @property
-    def leaves_jobs(self) -> bool:
-        """True if the operator lets other operations take some of the jobs."""
-        return self.rivals is not None and not self.goes_first
-
     def options(self) -> Options:
         """Return the options that replace those of the command."""
         if self.rivals is None:

@@ -130,7 +130,10 @@ class SubmittingMethods(ClientBase):
                 - `max_jobs`: The maximum number of jobs to select. There is no limit by default.
                 - `not_before`: The earliest time to start, with a time zone. The default is now.
                 - `hold_jobs`: Keep the matching jobs from starting until the operation reaches them
-                  or ends. The default is False. "rerun" and "signal" don't support it.
+                  or ends. Without `max_jobs`, this is the default for "cancel", "dedupe", "erase",
+                  "reschedule", "move_queue", "edit_args", "set_kind" and "set_concurrency". The
+                  default hold waits for an approval and for `not_before`, while True holds the jobs
+                  at once. "rerun" and "signal" don't support it.
                 - `trial`: Make a canary run. With `{"jobs": 50, "min_success": 0.9}`, the operation
                   first changes 50 jobs. It continues if 90% of them complete, and pauses otherwise.
                   There is no trial by default.
@@ -226,7 +229,8 @@ class SubmittingMethods(ClientBase):
                 - `max_rows_per_second`: The maximum number of jobs to process per second.
                 - `max_jobs`: The maximum number of jobs to select.
                 - `not_before`: The earliest time to start, with a time zone.
-                - `hold_jobs`: Keep the jobs from starting until the operation reaches them.
+                - `hold_jobs`: Keep the jobs from starting until the operation reaches them. By
+                  default, the kind decides.
                 - `trial`: Try the change on a sample first, such as `{"jobs": 50}`.
 
         Returns:
@@ -315,7 +319,8 @@ class SubmittingMethods(ClientBase):
                 - `max_rows_per_second`: The maximum number of jobs to process per second.
                 - `max_jobs`: The maximum number of jobs to select.
                 - `not_before`: The earliest time to start, with a time zone.
-                - `hold_jobs`: Keep the jobs from starting until the operation reaches them.
+                - `hold_jobs`: Keep the jobs from starting until the operation reaches them. By
+                  default, the kind decides.
                 - `trial`: Try the change on a sample first, such as `{"jobs": 50}`.
 
         Returns:
@@ -397,7 +402,8 @@ class SubmittingMethods(ClientBase):
                 - `max_rows_per_second`: The maximum number of jobs to process per second.
                 - `max_jobs`: The maximum number of jobs to select.
                 - `not_before`: The earliest time to start, with a time zone.
-                - `hold_jobs`: Keep the jobs from starting until the operation reaches them.
+                - `hold_jobs`: Keep the jobs from starting until the operation reaches them. By
+                  default, the kind decides.
                 - `trial`: Try the change on a sample first, such as `{"jobs": 50}`.
                 - `priority`: The priority of the operation itself, from 1 (first) to 4 (last).
 
@@ -491,7 +497,8 @@ class SubmittingMethods(ClientBase):
                 - `max_rows_per_second`: The maximum number of jobs to process per second.
                 - `max_jobs`: The maximum number of jobs to select.
                 - `not_before`: The earliest time to start, with a time zone.
-                - `hold_jobs`: Keep the jobs from starting until the operation reaches them.
+                - `hold_jobs`: Keep the jobs from starting until the operation reaches them. By
+                  default, the kind decides.
                 - `trial`: Try the change on a sample first, such as `{"jobs": 50}`.
                 - `priority`: The priority of the operation itself, from 1 (first) to 4 (last).
 

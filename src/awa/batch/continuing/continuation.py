@@ -68,23 +68,12 @@ class Continuation:
     def kept(self) -> Options:
         """The options that the continuation keeps."""
         trial = self.operation["trial"]
-        names = ("reason", "priority", "max_rows_per_second", "hold_jobs")
+        names = ("reason", "priority", "max_rows_per_second")
         options = {name: value for name, value in self.operation.items() if name in names}
+        options["hold_jobs"] = holds.chosen_for(self.operation)
         if trial:
             options["trial"] = {"jobs": max(trial["jobs"], 1), "min_success": trial["min_success"]}
         return cast("Options", options)
-
-    @property
-    def suggests_hold(self) -> bool:
-        """True if it continues a cancellation at once, and can add the hold that this lacked."""
-        operation = self.operation
-        request = operation["approval"]
-        return (
-            operation["op_kind"] == Cancel.name
-            and not operation["hold_jobs"]
-            and not (request and request["state"] != "not_needed")
-            and holds.is_surely_possible(operation["filter"])
-        )
 
     async def subject(self, target: Target) -> PlanSubject:
         """Return what a plan token is bound to."""

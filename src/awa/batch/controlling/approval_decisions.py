@@ -3,7 +3,7 @@
 from typing import Unpack
 from uuid import UUID
 
-from awa.batch.controlling.control import Author, checked_author
+from awa.batch.controlling.control import Author, checked_author, release_parked
 from awa.batch.gates.approval import is_requested
 from awa.batch.operation import BatchOperation
 from awa.batch.records import held_jobs, read
@@ -81,6 +81,7 @@ async def reject(
         if is_requested(operation.approval):
             await held_jobs.store_count(conn, operation)
         await run.value(conn, "awa.reject_batch_operation", params)
+    await release_parked(conn, operation)
     return await read.get(conn, operation_id)
 
 

@@ -7,7 +7,7 @@ lock that it takes exclusively.
 
 from collections.abc import Mapping
 from datetime import datetime
-from typing import Any, TypedDict, Unpack, cast
+from typing import Any, Final, TypedDict, Unpack, cast
 from uuid import UUID
 
 from awa.batch import metrics
@@ -26,10 +26,13 @@ from awa.core.checks import check_actor, check_reason
 from awa.core.db import run
 from awa.core.db.errors import sqlstate
 from awa.core.db.run import Connection, Row
+from awa.core.engine.working import runtimes
 from awa.core.errors import Conflict, DatabaseError
 from awa.core.logs import Log
 
 log = Log("awa.operations")
+
+RELEASE_MAX_JOBS: Final = 2_000
 
 _LOCK_TIMEOUT = "55P03"
 _IDLE_STATES = frozenset({OperationState.PENDING, OperationState.PAUSED})
@@ -64,7 +67,17 @@ async def cancel(
         await set_state(
             conn, operation, after, **attribution, retention_days=retention_days, now=now
         )
+    await release_parked(conn, operation)
     return await read.get(conn, operation_id)
+
+
+async def release_parked(conn: Connection, operation: BatchOperation) -> None:
+    """Return the jobs that an ended hold has parked to their queues, unless a leader does that."""
+    if not operation.hold_jobs or await runtimes.leader(conn) is not None:
+        return
+    released = RELEASE_MAX_JOBS
+    while released == RELEASE_MAX_JOBS:
+        released = await run.value(conn, "awa.release_held", {"limit": RELEASE_MAX_JOBS})
 
 
 async def pause(conn: Connection, operation_id: UUID | str, **author: Unpack[Author]) -> Operation:

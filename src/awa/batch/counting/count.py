@@ -80,6 +80,7 @@ async def count(
         "consequences": [],
         "descendants": descendants,
         "unchecked": unchecked,
+        "prefetched": 0,
         "sample": first_jobs,
         "breakdown": {
             dimension: dict(list(totals.grouped.by(dimension).items())[:BREAKDOWN_MAX_VALUES])

@@ -9,7 +9,7 @@ from awa.batch.counting.count import count
 from awa.batch.counting.tally import Tally
 from awa.batch.kinds.base import Kind
 from awa.batch.rows import FilterCost, Unmatched
-from awa.batch.selecting import unchecked
+from awa.batch.selecting import prefetched, unchecked
 from awa.batch.selecting.candidates import Candidates, candidates, matching
 from awa.batch.selecting.plan import ParsedOperation
 from awa.core.db.run import Connection
@@ -81,7 +81,9 @@ async def count_selection(
         unchecked=selection.unchecked,
     )
     if rule is None:
-        counted = await _with_other_states(counted, ineligible)
+        async with selection.jobs.reading(conn, max_ms, "nothing was changed"):
+            claimed = await prefetched.count(conn, operation, selection.jobs)
+        counted = await _with_other_states(counted.having(prefetched=claimed), ineligible)
     if selection.unmatched is not None:
         counted = counted.having(unmatched=selection.unmatched)
 

@@ -186,7 +186,7 @@ class Kind(BaseModel):
     can_hold: ClassVar[bool] = True
     """False if the option `hold_jobs` is refused, because none of the jobs could start."""
     holds_by_default: ClassVar[bool] = False
-    """True if the console proposes `hold_jobs`."""
+    """True if starting a job unchanged would be wrong, so that `hold_jobs` is the default."""
     can_be_rule: ClassVar[bool] = False
     """True if the console proposes the rule with the same name, for jobs that arrive later."""
     for_dead_letters: ClassVar[str | None] = None

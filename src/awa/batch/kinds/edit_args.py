@@ -140,6 +140,7 @@ class EditArgs(EditingKind):
     timeline_phrase = "edit the arguments of {}"
     verb = ("Edit", "Editing", "edited")
     icon = "check"
+    holds_by_default = True
     effect = Effect.EDITS
     after = values(args="coalesce({new_args}, j.args)", has_new_args="true")
     eligible = WAITING_STATES | {JobState.FAILED, JobState.CANCELLED}

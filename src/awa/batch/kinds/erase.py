@@ -26,6 +26,7 @@ class Erase(Kind):
     summary = "Delete the jobs of a search in any state, with all data that is kept about them."
     verb = ("Erase", "Erasing", "erased")
     icon = "close"
+    holds_by_default = True
     effect = Effect.STOPS | Effect.DELETES
     after = values(state="'gone'")
     eligible = frozenset(JobState)

@@ -22,6 +22,7 @@ class MoveQueue(Kind):
     help_rank = 4
     verb = ("Move", "Moving", "moved")
     icon = "move"
+    holds_by_default = True
     effect = Effect.MOVES
     after = RELOCATED
     sql = "relocate"

@@ -3,7 +3,6 @@
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
-from awa.batch import holds
 from awa.core.command import Command
 from awa.core.errors import ValidationError
 from awa.core.query.filter import JobFilter
@@ -15,16 +14,12 @@ class _Command(NamedTuple):
 
     name: str
     options: str = ""
-    suggests_hold: bool = False
 
     def with_search(self, job_filter: JobFilter, states: set[str]) -> Command:
         """Return the command for only these states. It may accept further ones."""
         others = job_filter.model_copy(update={"state": None, "states": None})
         search = f"state:{','.join(sorted(states))} {write(others)}".rstrip()
-        command = Command.of(*self.name.split(), search, *self.options.split())
-        if self.suggests_hold and holds.is_surely_possible(others.to_json() | {"states": states}):
-            return command.plus(holds.OPTION)
-        return command
+        return Command.of(*self.name.split(), search, *self.options.split())
 
     def without_search(self) -> str:
         return f"{self.name} {self.options}".rstrip()
@@ -36,7 +31,7 @@ _WORDS: Final = {"dead_letter": "in dead letters", "waiting_external": "waiting 
 _TO_STOP: Final = {
     **dict.fromkeys(
         ("available", "scheduled", "retryable", "waiting_external"),
-        _Command("bulk cancel", suggests_hold=True),
+        _Command("bulk cancel"),
     ),
     **dict.fromkeys(("failed", "cancelled"), _Command("bulk discard")),
     "running": _Command("bulk cancel", "--running"),

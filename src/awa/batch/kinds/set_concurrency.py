@@ -43,6 +43,7 @@ class SetConcurrency(EditingKind):
     timeline_phrase = "change the concurrency limit of {}"
     verb = ("Give", "Giving", "given")
     icon = "lock"
+    holds_by_default = True
     effect = Effect.EDITS
     after = values(
         has_new_limit="%(to_limit)s::smallint IS DISTINCT FROM 1",

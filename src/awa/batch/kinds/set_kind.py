@@ -33,6 +33,7 @@ class SetKind(EditingKind):
     timeline_phrase = "change the kind of {}"
     verb = ("Rename", "Renaming", "renamed")
     icon = "check"
+    holds_by_default = True
     effect = Effect.EDITS
     after = values(kind="%(to_kind)s::text")
     eligible = WAITING_STATES | {JobState.FAILED, JobState.CANCELLED}

@@ -19,6 +19,8 @@ _TRAITS: Final[dict[str, Callable[[type[Kind]], bool]]] = {
     "irreversible": lambda kind: not kind.undoable,
     "without_runs": lambda kind: not kind.leads_to_runs,
     "without_hold": lambda kind: not kind.can_hold,
+    "holds": lambda kind: kind.holds_by_default,
+    "reruns": lambda kind: Effect.RERUNS in kind.effect,
     "cancels": lambda kind: kind.changes is not None and "cancelled" in kind.changes.states,
     "revives": lambda kind: kind.descendants == "revived",
     "only_moves": lambda kind: kind.effect == Effect.MOVES,

@@ -8,12 +8,12 @@ import shlex
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Any, Final, cast
 from uuid import UUID
 
 from fastapi import Request, Response
 
-from awa.batch import fleet, service, wording
+from awa.batch import fleet, holds, service, wording
 from awa.batch.api.operations import confirmed, options_of
 from awa.batch.cli.equivalent_command import bulk_words
 from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
@@ -67,15 +67,30 @@ class Check:
     button: str
     spec: Kind
     effects: list[str]
-    can_hold: bool = False
-    is_held: bool = False
-    """True if the checkbox of `hold_jobs` is selected."""
+    proposes_hold: bool = False
+    hold_choice: bool | None = None
+    """The state of the checkbox of `hold_jobs`, if the operator has changed it."""
     asks_turn: bool = False
     """True if the page has the form that asks about the `rivals`."""
 
-    def with_hold(self, is_wanted: bool) -> "Check":
-        """Return the check with the checkbox in this state."""
-        return replace(self, is_held=is_wanted and self.can_hold)
+    def with_hold(self, form: Form | None, inherited: bool | None = None) -> "Check":
+        """Return the check with the checkbox as it was sent. A continuation inherits its state."""
+        return replace(
+            self,
+            proposes_hold=self.spec.holds_by_default if inherited is None else inherited,
+            hold_choice=None if form is None else holds.from_form(form),
+        )
+
+    @property
+    def can_hold(self) -> bool:
+        """True if the form has the checkbox of `hold_jobs`."""
+        can_start = self.spec.can_hold and JobState.AVAILABLE in self.spec.eligible
+        return can_start or self.proposes_hold
+
+    @property
+    def is_held(self) -> bool:
+        """True if the checkbox of `hold_jobs` is selected."""
+        return self.proposes_hold if self.hold_choice is None else self.hold_choice
 
     @property
     def outline(self) -> Outline:
@@ -136,10 +151,8 @@ async def check(target: Target, spec: Kind, preview: Callable[[], Awaitable[Prev
     summary = await preview()
     summary["warnings"] = list(dict.fromkeys(summary["warnings"] + spec_warnings))
     jobs = jobs_to_change(summary)
-    suits_kind = spec.can_hold and JobState.AVAILABLE in spec.eligible
-    can_hold = suits_kind and await fleet.can_hold(target, summary["filter"])
     effects = wording.effects(spec, jobs)
-    return Check(summary, spec.command(jobs), spec, effects, can_hold, asks_turn=True)
+    return Check(summary, spec.command(jobs), spec, effects, asks_turn=True)
 
 
 async def submit_checked(
@@ -231,7 +244,9 @@ def form_context(
 
 def _options(form: Form, subject: PlanSubject, plan: Plan) -> tuple[Row, dict[str, str]]:
     """Return the options and the problems of the form."""
-    options: Row = {"reason": form.get(REASON_FIELD) or None, "hold_jobs": "hold_jobs" in form}
+    options: Row = {"reason": form.get(REASON_FIELD) or None}
+    if (hold := holds.from_form(form)) is not None:
+        options["hold_jobs"] = hold
     problems: dict[str, str] = {}
     try:
         options |= read_pace(form)
@@ -250,7 +265,7 @@ _DEFAULT_OPTIONS: Final = {
     "priority": PRIORITY_DEFAULT,
     "max_rows_per_second": None,
     "max_jobs": None,
-    "hold_jobs": False,
+    "hold_jobs": None,
 }
 
 
@@ -346,8 +361,9 @@ def _cli(arguments: list[str], options: Row, priority: str = "--priority") -> Co
         elif name == "trial":
             command = command.plus("--trial", value["jobs"], "--min-success", value["min_success"])
         else:
-            option = f"--{name.replace('_', '-')}"
-            command = command.plus(option) if value is True else command.plus(option, value)
+            option = f"--{'no-' if value is False else ''}{name.replace('_', '-')}"
+            is_flag = isinstance(value, bool)
+            command = command.plus(option) if is_flag else command.plus(option, value)
     return command
 
 
@@ -365,6 +381,8 @@ def _client(request: Request, operation: Mapping[str, Any]) -> str:
 
 def _changed_options(operation: Mapping[str, Any]) -> Row:
     """Return the options that aren't the defaults. A past start time is left out."""
+    if "hold_is_default" in operation:  # a stored operation
+        operation = {**operation, "hold_jobs": holds.chosen_for(cast("Operation", operation))}
     trial = operation.get("trial")
     start = operation.get("not_before")
     options = {

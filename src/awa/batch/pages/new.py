@@ -171,9 +171,7 @@ async def _page(
             except ValidationError as error:  # the change doesn't fit the search
                 operation.problems |= _field_problem(operation.spec, operation.filter, error)
     if check:
-        check = check.with_hold(
-            check.spec.holds_by_default if form is None else "hold_jobs" in form
-        )
+        check = check.with_hold(form)
     letters_url = _letters_url(request, operation)
     if check and letters_url and form is None and _retries_only_letters(check):
         return go_to(request, letters_url)
@@ -289,7 +287,7 @@ def _third_step(
         "filter_text": search_text.write(job_filter),
         "asked": consent_cases,
         "asked_jobs": full_check.jobs - check.jobs,
-        "commands": submit_commands(request, {**check.preview, "hold_jobs": check.is_held}),
+        "commands": submit_commands(request, {**check.preview, "hold_jobs": check.hold_choice}),
     }
 
 

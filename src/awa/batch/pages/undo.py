@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
-from awa.batch import kinds, service, wording
+from awa.batch import holds, kinds, service, wording
 from awa.batch.api.operations import check_may_continue
 from awa.batch.continuing.continuation import (
     Continuation,
@@ -23,7 +23,7 @@ from awa.batch.pages.next_steps import after_undo
 from awa.batch.previewing.outline import with_fixed_search
 from awa.batch.records import chains
 from awa.batch.records.parts import as_known
-from awa.batch.rows import Operation, Preview
+from awa.batch.rows import Preview
 from awa.batch.selecting.plan import PlanSubject
 from awa.batch.undoing.undo import preview_undo, undo
 from awa.core.errors import Conflict, TooSlow, ValidationError
@@ -141,13 +141,6 @@ async def _submit(
         return Refusal(409)
 
 
-def _with_hold(check: pages.Check, continued: Operation, form: Form | None) -> pages.Check:
-    """Return the check of a continuation, which can always keep the hold that it inherits."""
-    is_default = continued["hold_jobs"] or Continuation(continued).suggests_hold
-    check = replace(check, can_hold=check.can_hold or continued["hold_jobs"])
-    return check.with_hold(is_default if form is None else "hold_jobs" in form)
-
-
 async def _page(
     request: Request,
     operation_id: str,
@@ -179,7 +172,7 @@ async def _page(
                 check = await pages.check(target, spec, read_preview)
                 check = replace(check, preview=with_fixed_search(check.preview))
                 if step == "continue":
-                    check = _with_hold(check, operation, form)
+                    check = check.with_hold(form, holds.chosen_for(operation))
         except (Conflict, ValidationError) as error:
             refused = error.message
         except TooSlow:

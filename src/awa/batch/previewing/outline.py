@@ -86,6 +86,9 @@ def outline(preview: Mapping[str, Any]) -> Outline:
     if preview.get("op_kind") == UNDO:
         warnings = _without_terms(warnings)
         left_out = _without_terms(left_out)
+    remarks = having(preview["warnings"], *_REMARKS)
+    if claimed := preview.get("prefetched"):
+        remarks.append(wording.prefetched(claimed))
     labelled = _with_dead_letters_named(preview)
     databases = {name: row["total_matched"] for name, row in preview.get("databases", {}).items()}
     return Outline(
@@ -96,7 +99,7 @@ def outline(preview: Mapping[str, Any]) -> Outline:
         ({"database": databases} if databases else {}) | facts.breakdown(labelled),
         facts.sample(labelled),
         has_uncounted=bool(preview.get("uncounted_states")),
-        remarks=[Note(text) for text in having(preview["warnings"], *_REMARKS)],
+        remarks=[Note(text) for text in remarks],
     )
 
 

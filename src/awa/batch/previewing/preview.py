@@ -149,6 +149,8 @@ async def whole_preview(
             counted[name] = tally.having(ineligible={}, uncounted_states=[])
     if max_jobs:
         counted |= await limit.limited_parts(databases, counted, max_jobs)
+        # With a limit, an operation holds nothing by default.
+        counted = {name: tally.having(prefetched=0) for name, tally in counted.items()}
     summary = added_up(counted, gathered.unreachable)
 
     parts = {name: Part(counted[name], part.advice) for name, part in parts.items()}

@@ -10,7 +10,6 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 from uuid import UUID
 
-from awa.batch import holds
 from awa.batch.kinds import KINDS
 from awa.batch.kinds.effects import Effect
 from awa.batch.operation import OperationState
@@ -24,7 +23,9 @@ from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import Forbidden, TooSlow, ValidationError
 from awa.core.fleet.gather import as_databases, only
+from awa.core.query.field import Trait
 from awa.core.query.fields import FIELDS
+from awa.core.query.paths import PATH_FIELDS
 from awa.core.query.redaction.masking import MASKED
 from awa.core.query.redaction.stored_filters import has_hidden_values
 from awa.core.query.searching.filter_arguments import search_for
@@ -126,8 +127,12 @@ def suggested_rule(operation: Operation) -> SuggestedRule | None:
 def _search_of_rule(job_filter: Mapping[str, Any]) -> str | None:
     """Return the search for a filter, if a rule surely accepts it and it has no hidden value."""
     parts = [job_filter, *job_filter.get("exclude", ())]
-    is_accepted = holds.is_surely_possible(job_filter) and not any(
-        FIELDS[name].refusal for part in parts for name in part
+    names = [name for part in parts for name in part]
+    excluded = names[len(job_filter) :]
+    is_accepted = (
+        not any(FIELDS[name].refusal for name in names)
+        and "args_match" not in job_filter
+        and not any(Trait.ARGS in FIELDS[name].traits or name in PATH_FIELDS for name in excluded)
     )
     if not is_accepted or "args_in" in job_filter or MASKED in str(job_filter):
         return None

@@ -4,13 +4,14 @@ A held job may be parked or still in its lane, so the count searches the waiting
 in `remaining_detail`, as `released` with a `released_bound`.
 """
 
-from collections.abc import Mapping
-from typing import Any, Final
+from datetime import UTC, datetime
+from typing import Final
 
 from psycopg.types.json import Jsonb
 
 from awa.batch import kinds
-from awa.batch.kinds import Kind
+from awa.batch.gates import approval
+from awa.batch.kinds import KINDS, Kind
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.operation import FINAL_OPERATION_STATES, BatchOperation, OperationState
 from awa.batch.records.parts import parts_of
@@ -73,12 +74,24 @@ async def _count(conn: Connection, operation: BatchOperation) -> int:
     return int(row["jobs"])
 
 
+def beginning(operation: Operation) -> str | None:
+    """Return from when on an active operation will hold its jobs. None if it does so already."""
+    if not operation["hold_is_default"] or operation["started_at"] is not None:
+        return None
+    if approval.is_requested(operation["approval"]):
+        return "once it is approved"
+    start = operation["not_before"]
+    return "from its start time on" if start and start > datetime.now(UTC) else None
+
+
 def of_hold(operation: Operation) -> str | None:
     """Describe the hold of an operation, or its end. None if there is nothing to know."""
-    if not operation["hold_jobs"]:
+    if not operation["hold_jobs"] or _selects_ended(operation):
         return None
     state = operation["state"]
     if state not in FINAL_OPERATION_STATES and state != OperationState.CANCELLING:
+        if when := beginning(operation):
+            return f"It will hold its jobs {when}. Until then, they can start."
         missing = ", ".join(operation.get("missing", ()))
         return f"{_HOLDS} No job is held in {missing}." if missing else _HOLDS
     if state == OperationState.COMPLETED and not operation["remaining"]:
@@ -88,18 +101,14 @@ def of_hold(operation: Operation) -> str | None:
 
 def _release(operation: Operation) -> str:
     released = _released(operation)
-    is_ending = operation["state"] == OperationState.CANCELLING
     if released is None:
-        end = "ends with it" if is_ending else "has ended"
-        return f"Its hold {end}, so the jobs that it hasn't changed {_CAN_START}."
+        return f"Its hold has ended, so the jobs that it hasn't changed {_CAN_START}."
     if not released.jobs:
         return "It was holding no waiting jobs, so the stop releases none."
     jobs = counted(released, "held job")
     effect = "It can start, unless something else holds it"
     if released.jobs > 1:
         effect = f"They {_CAN_START}"
-    if is_ending:
-        return f"The stop releases {jobs} as soon as the operation has ended. {effect}."
     return f"The stop released {jobs}. {effect}."
 
 
@@ -117,27 +126,28 @@ def _released(operation: Operation) -> Count | None:
 
 def can_start(operation: Operation) -> str:
     """Say which jobs of an operation can start while it is paused, and after it was stopped."""
-    try:
-        spec = kinds.parse(operation["op_kind"], operation["spec"])
-        selects_ended = not operation["undo_of"] and _selects_ended(spec, operation["filter"])
-    except ValidationError:  # SQL or another release has submitted it
-        return of_hold(operation) or _HOLDS_NONE
-    if not (operation["hold_jobs"] or selects_ended):
+    if not (operation["hold_jobs"] or _selects_ended(operation)):
         return _HOLDS_NONE
     text = of_hold(operation) or _HAVE_ENDED
-    if spec.leads_to_runs and operation["processed"]:
+    if KINDS.get(operation["op_kind"], Kind).leads_to_runs and operation["processed"]:
         return f"{text} {_CHANGED_CAN_START}"
     return text
 
 
-def _selects_ended(spec: Kind, job_filter: Mapping[str, Any]) -> bool:
-    """Return whether an operation only selects jobs that have ended. Raises ValidationError."""
-    return spec.states & named_states(JobFilter.parse(job_filter)) <= TERMINAL_STATES
+def _selects_ended(operation: Operation) -> bool:
+    """Return whether an operation only selects jobs that have ended."""
+    if operation["undo_of"]:
+        return False
+    try:
+        spec = kinds.parse(operation["op_kind"], operation["spec"])
+        return spec.states & named_states(JobFilter.parse(operation["filter"])) <= TERMINAL_STATES
+    except ValidationError:  # SQL or another release has submitted it
+        return False
 
 
 def before_stop(operation: Operation) -> str | None:
     """Warn that stopping an active operation ends its hold. None if it has no hold."""
-    if not operation["hold_jobs"]:
+    if not operation["hold_jobs"] or _selects_ended(operation) or beginning(operation):
         return None
     is_listed = (operation["paused_from"] or operation["state"]) == OperationState.RUNNING
     jobs = operation["pending"] if is_listed else operation["previewed"]

@@ -6,7 +6,7 @@ full speed would soon exceed the limit again.
 
 Only replication lag holds operations completely. The other signals may have causes that never end,
 and an operation is often the remedy. For the same reason, waits for a worker don't count in queues
-that an operation changes, or while one holds its jobs.
+that an operation changes.
 """
 
 from dataclasses import dataclass
@@ -86,8 +86,6 @@ class DispatchGuard:
         if active is None:
             self._reset()
             return
-        if active["urgent"] and self._excess and self._excess.signal == "claim_latency":
-            self.rest = 0.0
         excess = await self._measure(conn, active)
         if excess is not None:
             self._excess = excess
@@ -155,7 +153,7 @@ class DispatchGuard:
                 for one_in in QUANTILE_WINDOWS
                 if len(waits) >= one_in
             }
-        if not self._usual_ms or active["urgent"] or active["searching"]:
+        if not self._usual_ms or active["searching"]:
             return None
         recent = await _claims(conn, None, RECENT_CLAIMS_S, RECENT_MAX_CLAIMS)
         for (queue, one_in), usual_ms in self._usual_ms.items():

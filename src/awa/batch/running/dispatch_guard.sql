@@ -34,11 +34,10 @@ SELECT s.queue, array_agg(s.ms) AS ms
 
 -- name: guarded
 -- Returns when the operations in progress started, and which queues they name. No row if all are
--- younger than age_s. urgent: one holds its jobs. searching: the queues of one aren't known yet.
+-- younger than age_s. searching: the queues of one aren't known yet.
 -- bound: the active operations
 -- params: age_s
 SELECT min(o.started_at) AS started_at, bool_or(o.throttle IS NOT NULL) AS throttled,
-       bool_or(o.hold_jobs) AS urgent,
        bool_or(o.state = 'scanning' AND NOT o.filter ?| '{queue,queues}') AS searching,
        jsonb_path_query_array(jsonb_agg(jsonb_build_array(
            o.filter -> 'queue', o.filter -> 'queues', o.spec -> 'queue')), '$[*][*][*]') AS queues

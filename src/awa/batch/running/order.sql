@@ -25,8 +25,7 @@ UPDATE awa.batch_operations b SET waits_for = NULL
 -- index: rules (created_at, id) WHERE ended_at IS NULL
 -- bound: the active rules
 -- params: id
-SELECT EXISTS (SELECT FROM awa.rules r
-                WHERE r.ended_at IS NULL AND r.action = 'hold' AND r.id <> %(id)s)
+SELECT EXISTS (SELECT FROM awa.active_rules r WHERE r.action = 'hold' AND r.id <> %(id)s)
 
 
 -- name: has_listed

@@ -386,10 +386,12 @@ SELECT w.*, true AS due
 
 
 -- name: was_deferred
--- Selects jobs `j` that aren't available, or became so after the submission of the operation.
+-- Selects jobs `j` that aren't available, or became so after the operation's hold had begun.
 -- params: id (operation), were (the states that its filter names)
 (j.state <> 'available'
- OR (SELECT o.submitted_at FROM awa.batch_operations o WHERE o.id = %(id)s)
+ OR (SELECT CASE WHEN o.hold_is_default AND o.confirmed IS NULL
+                 THEN greatest(o.submitted_at, o.not_before) ELSE o.submitted_at END
+       FROM awa.batch_operations o WHERE o.id = %(id)s)
     BETWEEN j.created_at AND j.run_at
     AND CASE WHEN j.attempt > 0 THEN 'retryable' ELSE 'scheduled' END = ANY (%(were)s::text[])
  OR EXISTS (SELECT FROM awa.rule_jobs c WHERE c.rule_id = %(id)s AND c.job_id = j.id OFFSET 0))

@@ -31,6 +31,7 @@ from awa.batch.running.time_shares import TimeShares
 from awa.batch.selecting import missing_step
 from awa.batch.selecting.candidates import candidates
 from awa.batch.selecting.plan import ParsedOperation
+from awa.batch.submitting import holding
 from awa.batch.submitting.submission import apply_policy
 from awa.core.db import run
 from awa.core.db.commits import commit_with
@@ -145,7 +146,10 @@ async def begin(conn: Connection, operation: BatchOperation, context: StepContex
     )
     if needed_no_approval and await _needs_approval_now(conn, operation, parsed):
         return
-    if operation.hold_jobs:  # workers hand back their prefetched jobs, which the scan must find
+    if operation.hold_jobs:
+        if await holding.before_scan(conn, operation.id, parsed.filter, COUNT_MAX_MS):
+            return  # workers can only confirm a hold that has been committed
+        # They hand back their prefetched jobs, which the scan must find.
         await confirm_rule(conn, operation.id, HAND_BACK_MAX_S)
     await context.set_state(conn, operation, OperationState.SCANNING)
     params = {

@@ -73,7 +73,7 @@ class Footprint:
     is_confirmed: bool = False
     """True if a preview or an approval has determined its jobs."""
     holds_jobs: bool = False
-    """True if it was submitted with `hold_jobs`."""
+    """True if it holds its jobs."""
     edited_paths: tuple[str, ...] | None = None
     """The arguments that it changes, if it writes that column. None: any."""
     needed_tag: Term | None = None

@@ -7,6 +7,8 @@ LANGUAGE sql IMMUTABLE
         WHEN 'irreversible' THEN '{discard,erase,purge_dlq,signal}'
         WHEN 'without_runs' THEN '{cancel,dedupe,discard,erase,move_to_dlq,purge_dlq,undo}'
         WHEN 'without_hold' THEN '{discard,move_to_dlq,purge_dlq,rerun,retry_from_dlq,signal,undo}'
+        WHEN 'holds' THEN '{cancel,dedupe,edit_args,erase,move_queue,reschedule,set_concurrency,set_kind}'
+        WHEN 'reruns' THEN '{rerun,retry,retry_from_dlq}'
         WHEN 'cancels' THEN '{cancel,dedupe}'
         WHEN 'revives' THEN '{retry,retry_from_dlq}'
         WHEN 'only_moves' THEN '{move_queue,set_priority}'

@@ -6,7 +6,8 @@
 --         reason; the priority of the operation, 1 (first) to 4; max_rows_per_second (null: no
 --         limit); an idempotency key, with which a repeated call returns the first operation;
 --         not_before (null: now); max_jobs (null: no limit); hold_jobs (the jobs don't start before
---         the operation reaches them); a trial, such as {"jobs": 50, "min_success": 0.9}
+--         the operation reaches them; null: the kind decides); a trial, such as
+--         {"jobs": 50, "min_success": 0.9}
 -- Checks the kind and the names in the filter. The runner checks the rest before it changes a job:
 -- an invalid operation ends as failed, with last_error.
 CREATE OR REPLACE FUNCTION awa.submit_batch_operation(
@@ -14,13 +15,12 @@ CREATE OR REPLACE FUNCTION awa.submit_batch_operation(
     reason text DEFAULT NULL,
     priority int DEFAULT 2, max_rows_per_second int DEFAULT NULL, idempotency_key text DEFAULT NULL,
     not_before timestamptz DEFAULT NULL, max_jobs bigint DEFAULT NULL,
-    hold_jobs boolean DEFAULT false, trial jsonb DEFAULT NULL) RETURNS uuid
+    hold_jobs boolean DEFAULT NULL, trial jsonb DEFAULT NULL) RETURNS uuid
 LANGUAGE plpgsql VOLATILE AS $$
 #variable_conflict use_variable
 DECLARE
     submitted uuid;
     existing record;
-    earlier uuid;
 BEGIN
     PERFORM awa.check_batch_operation(op_kind, filter, spec, coalesce(allow_all, false), priority,
                                       max_rows_per_second);
@@ -31,10 +31,11 @@ BEGIN
     WITH stored AS (
         INSERT INTO awa.batch_operations AS o
                (op_kind, filter, spec, submitted_by, reason, priority, max_rows_per_second,
-                idempotency_key, not_before, max_jobs, hold_jobs, trial)
+                idempotency_key, not_before, max_jobs, hold_jobs, hold_is_default, trial)
         VALUES (op_kind, filter, spec, session_user, reason, priority, max_rows_per_second,
-                idempotency_key, not_before, max_jobs, coalesce(hold_jobs, false),
-                awa.new_trial(op_kind, trial))
+                idempotency_key, not_before, max_jobs,
+                coalesce(hold_jobs, awa.holds_by_default(op_kind, spec, NULL, max_jobs)),
+                hold_jobs IS NULL, awa.new_trial(op_kind, trial))
         ON CONFLICT DO NOTHING RETURNING o.id
     )
     INSERT INTO awa.batch_operation_events (operation_id, actor, to_state, reason)
@@ -44,20 +45,6 @@ BEGIN
                     WHERE l.name = 'maintenance' AND l.expires_at > clock_timestamp()) THEN
         RAISE WARNING 'no maintenance leader is running, so the operation waits'
             USING HINT = 'Start a worker, or run: awa maintenance run';
-    END IF;
-    -- Only the leader can tell whether two operations share jobs. It warns again in `waits_for`.
-    SELECT o.id INTO earlier FROM awa.batch_operations o
-     WHERE hold_jobs AND o.id <> submitted AND o.state IN ('pending', 'scanning', 'running')
-       AND o.priority <= priority AND (o.not_before > clock_timestamp()) IS NOT TRUE
-       AND NOT awa.kind_is(o.op_kind, 'cancels') AND NOT awa.kind_is(o.op_kind, 'irreversible')
-       AND (o.filter -> 'queue' = filter -> 'queue') IS NOT FALSE
-       AND (o.filter -> 'kind' = filter -> 'kind') IS NOT FALSE
-     ORDER BY o.submitted_at LIMIT 1;
-    IF FOUND THEN
-        RAISE WARNING 'a hold doesn''t cover any jobs that the earlier operation % takes out of '
-                      'the search', left(earlier::text, 8)
-            USING HINT = 'To go first, submit with a higher priority, or run: awa bulk pause '
-                         || left(earlier::text, 8);
     END IF;
     IF submitted IS NOT NULL THEN RETURN submitted; END IF;
     SELECT o.id, o.op_kind = op_kind AND o.filter = awa.short_filter(filter) AND o.spec = spec

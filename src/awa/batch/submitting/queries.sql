@@ -20,23 +20,26 @@ SELECT id, idempotency_key FROM awa.batch_operations WHERE idempotency_key = ANY
 -- index: batch_operations (idempotency_key)
 -- params: op_kind, filter, spec, actor (null: the database's session_user), reason, priority,
 --         max_rows_per_second, idempotency_key, not_before, max_jobs, undo_of, trial (null: none);
---         hold_jobs; overtakes (ids); continues and first_operation (null: it is no continuation);
---         new_id and submitted_at, which the parts of a fleet's operation share (or null)
+--         hold_jobs (null: the kind decides); overtakes (ids); continues and first_operation (null:
+--         it is no continuation); new_id and submitted_at, which the parts of a fleet's operation
+--         share (or null)
 -- Returns no row if the id or the idempotency key was used before.
 WITH submitted AS (
     INSERT INTO awa.batch_operations
            (op_kind, filter, spec, submitted_by, reason, priority, max_rows_per_second,
-            idempotency_key,
-            not_before, max_jobs, undo_of, hold_jobs, trial, continues, first_operation, id,
-            submitted_at)
+            idempotency_key, not_before, max_jobs, undo_of, hold_jobs, hold_is_default, trial,
+            continues, first_operation, id, submitted_at)
     VALUES (%(op_kind)s, %(filter)s, %(spec)s, coalesce(%(actor)s::text, session_user), %(reason)s,
             %(priority)s,
             %(max_rows_per_second)s, %(idempotency_key)s, %(not_before)s, %(max_jobs)s, %(undo_of)s,
-            %(hold_jobs)s, %(trial)s::jsonb, %(continues)s, %(first_operation)s,
+            coalesce(%(hold_jobs)s::boolean, awa.holds_by_default(
+                %(op_kind)s, %(spec)s::jsonb, %(undo_of)s::uuid, %(max_jobs)s::bigint)),
+            %(hold_jobs)s::boolean IS NULL,
+            %(trial)s::jsonb, %(continues)s, %(first_operation)s,
             coalesce(%(new_id)s::uuid, gen_random_uuid()),
             coalesce(%(submitted_at)s::timestamptz, clock_timestamp()))
     ON CONFLICT DO NOTHING
-    RETURNING id, submitted_by, reason
+    RETURNING id, submitted_by, reason, hold_jobs
 ), noted AS (
     INSERT INTO awa.batch_operation_events (operation_id, actor, to_state, reason)
     SELECT id, submitted_by, 'pending', reason FROM submitted
@@ -44,17 +47,18 @@ WITH submitted AS (
     INSERT INTO awa.overtaken_operations (operation_id, overtaken_id)
     SELECT DISTINCT id, unnest(%(overtakes)s::uuid[]) FROM submitted
 )
-SELECT id FROM submitted
+SELECT id, hold_jobs FROM submitted
 
 
 -- name: confirm_jobs
 -- Stores the matching jobs within a preview's bound as the confirmed jobs of a pending operation.
 -- Returns their counts as selecting/preview_counts does, and how many of them have run since.
+-- {claimed} returns the ids of jobs that may be prefetched. It needs the same snapshot, or a job
+-- that a worker claims in between would be in neither.
 -- index: the indexes of {jobs}
 -- bound: reads {jobs}, and writes a row for each block of ids
 -- params: operation; last_id, last_at and counted_at (null: no bound); needs_failure (whether only
---         jobs that have failed can match); adds_running (whether running jobs are left out of the
---         counts); the parameters of the filter and of the kind
+--         jobs that have failed can match); the parameters of the filter and of the kind
 WITH parts AS MATERIALIZED (
     SELECT (j.id > %(last_id)s::bigint AND r.has_run IS NOT TRUE
             OR {since} > %(last_at)s::timestamptz
@@ -62,8 +66,7 @@ WITH parts AS MATERIALIZED (
                IS TRUE AS is_later,
            j.id >> 12 AS block, j.queue, j.kind, j.state, r.has_run, count(*) AS jobs,
            count(*) FILTER (WHERE {unchanged}) AS noop,
-           range_agg(int8range(j.id, j.id + 1)) AS ids,
-           NOT (%(adds_running)s AND j.state = 'running') AS is_counted
+           range_agg(int8range(j.id, j.id + 1)) AS ids
       FROM {jobs} j, LATERAL (SELECT {has_run}) r(has_run)
      WHERE {filter}
      GROUP BY 1, 2, 3, 4, 5, 6
@@ -74,7 +77,7 @@ WITH parts AS MATERIALIZED (
     UPDATE awa.batch_operations o
        SET (confirmed, arrived_later) = (
            SELECT coalesce(sum(p.jobs) FILTER (WHERE NOT p.is_later), 0),
-                  coalesce(sum(p.jobs) FILTER (WHERE p.is_later AND p.is_counted), 0) FROM parts p)
+                  coalesce(sum(p.jobs) FILTER (WHERE p.is_later), 0) FROM parts p)
      WHERE o.id = %(operation)s
 )
 SELECT CASE WHEN grouping(p.queue) = 0 THEN 'queue' WHEN grouping(p.kind) = 0 THEN 'kind'
@@ -82,11 +85,35 @@ SELECT CASE WHEN grouping(p.queue) = 0 THEN 'queue' WHEN grouping(p.kind) = 0 TH
        coalesce(p.queue, p.kind, p.state, '') AS value, coalesce(sum(p.jobs), 0)::bigint AS jobs,
        coalesce(sum(p.noop), 0)::bigint AS noop,
        coalesce(sum(p.jobs) FILTER (WHERE p.has_run), 0)::bigint AS jobs_run,
-       coalesce(sum(p.noop) FILTER (WHERE p.has_run), 0)::bigint AS noop_run
+       coalesce(sum(p.noop) FILTER (WHERE p.has_run), 0)::bigint AS noop_run,
+       ({claimed})::text AS claimed
   FROM parts p
- WHERE NOT p.is_later AND p.is_counted
+ WHERE NOT p.is_later
  GROUP BY GROUPING SETS ((), (p.queue), (p.kind), (p.state))
  ORDER BY dimension, jobs DESC, value
+
+
+-- name: confirm_claimed
+-- Adds jobs to the confirmed jobs of a pending operation, unless that needs an approval or would
+-- then exceed the limit of the approval policy.
+-- index: batch_operations and confirmed_jobs primary keys
+-- bound: the given jobs
+-- params: operation, ids (a multirange)
+WITH jobs AS MATERIALIZED (
+    SELECT id FROM unnest(%(ids)s::int8multirange) span,
+                   generate_series(lower(span), upper(span) - 1) id
+), noted AS (
+    UPDATE awa.batch_operations o SET confirmed = o.confirmed + added.jobs
+      FROM (SELECT count(*) AS jobs FROM jobs) added
+     WHERE o.id = %(operation)s
+       AND (o.approval ->> 'state' = 'not_needed'
+            AND o.confirmed + added.jobs <= (o.approval ->> 'limit')::bigint) IS NOT FALSE
+    RETURNING o.id
+)
+INSERT INTO awa.confirmed_jobs AS c (operation_id, block, ids)
+SELECT noted.id, jobs.id >> 12, range_agg(int8range(jobs.id, jobs.id + 1))
+  FROM noted, jobs GROUP BY 1, 2
+    ON CONFLICT (operation_id, block) DO UPDATE SET ids = c.ids + excluded.ids
 
 
 -- name: has_run

@@ -26,11 +26,11 @@ from awa.batch.gates.descendants import count_descendants
 from awa.batch.gates.trial import new_trial
 from awa.batch.kinds.base import UNDO
 from awa.batch.operation import SubmitOptions
-from awa.batch.selecting import plan
+from awa.batch.selecting import plan, prefetched
 from awa.batch.selecting.candidates import Candidates, candidates, count_of
 from awa.batch.selecting.plan import Bound, Count, ParsedOperation, Plan, PlanSubject
 from awa.batch.selecting.time_limits import PREVIEW_MAX_MS
-from awa.batch.submitting import skips
+from awa.batch.submitting import holding, skips
 from awa.batch.submitting.drift import PlanDrifted, drift_between
 from awa.core.checks import (
     JOB_ID_MAX,
@@ -49,7 +49,6 @@ from awa.core.options import check_run_at
 from awa.core.pydantic_errors import unknown_field
 from awa.core.query.filter import JobFilter
 from awa.core.settings import PlanLimits
-from awa.core.states import JobState
 
 
 class Options(SubmitOptions, total=False):
@@ -74,7 +73,7 @@ class SubmitParams(TypedDict):
     max_rows_per_second: int | None
     not_before: datetime | None
     max_jobs: int | None
-    hold_jobs: bool
+    hold_jobs: bool | None  # None: the kind decides
     overtakes: list[UUID]
     trial: Jsonb | None
     idempotency_key: str | None
@@ -172,18 +171,28 @@ class Submission:
     ) -> UUID | None:
         """Insert the operation, and decide in the same transaction whether it needs an approval."""
         why = why or self.why
-        if why is None and await approval.policy(conn) is None:
-            recorded = await insert(conn)
-        else:
-            async with self._reading(conn):
-                if recorded := await insert(conn):
-                    jobs = await self.candidates.narrowed(conn)
-                    stored = recorded.counts
-                    why = why or await self._reason_with_others(conn, recorded)
-                    await apply_policy(
-                        conn, recorded.id, self.subject, jobs, stored=stored, why=why
-                    )
+        async with conn.transaction():
+            if why is None and await approval.policy(conn) is None:
+                recorded = await insert(conn)
+            else:
+                async with self._reading(conn):
+                    if recorded := await insert(conn):
+                        await self._apply_policy(conn, recorded, why)
+            if recorded and recorded.holds_jobs:
+                await self._complete_hold(conn, recorded)
         return None if recorded is None else recorded.id
+
+    async def _apply_policy(self, conn: Connection, recorded: "Recorded", why: str | None) -> None:
+        jobs = await self.candidates.narrowed(conn)
+        why = why or await self._reason_with_others(conn, recorded)
+        await apply_policy(conn, recorded.id, self.subject, jobs, stored=recorded.counts, why=why)
+
+    async def _complete_hold(self, conn: Connection, recorded: "Recorded") -> None:
+        """Confirm the jobs that workers may have prefetched, and give a hold by ids its jobs."""
+        if recorded.counts and (claimed := recorded.counts[0].get("claimed")):
+            params = {"operation": recorded.id, "ids": claimed}
+            await run.count(conn, "submitting/confirm_claimed", params)
+        await holding.at_submission(conn, recorded.id, self.subject.filter, self._max_ms)
 
     async def _reason_with_others(self, conn: Connection, recorded: "Recorded") -> str | None:
         """Return why it needs an approval, if its command submits other operations, too."""
@@ -195,26 +204,24 @@ class Submission:
 
     async def _insert_without_plan(self, conn: Connection) -> "Recorded | None":
         """Insert the operation. Its jobs are stored only if it selects among given ids."""
-        if (operation_id := await self._insert_row(conn)) is None:
-            return None
-        if self.candidates.among is None:
-            return Recorded(operation_id)
+        recorded = await self._insert_row(conn)
+        if recorded is None or self.candidates.among is None:
+            return recorded
         async with self._reading(conn):
             jobs = await self.candidates.narrowed(conn)
-            counts = await _confirm_jobs(conn, operation_id, self.subject, jobs)
-        return Recorded(operation_id, counts)
+            return replace(recorded, counts=await self._confirm(conn, recorded, jobs))
 
     async def insert_and_check_plan(self, conn: Connection, plan_token: str) -> "Recorded | None":
         """Insert the operation with the jobs of its plan, unless that has expired or drifted."""
         planned, now = await plan.unsealed(conn, plan_token, self.subject)
         async with self._reading(conn):
             # A repeated request returns the first operation, however much has changed since.
-            if (operation_id := await self._insert_row(conn)) is None:
+            if (recorded := await self._insert_row(conn)) is None:
                 return None
             planned.check_fresh(now)
-            counts, count = await self._bind(conn, operation_id, planned)
+            counts, count = await self._bind(conn, recorded, planned)
             self._check_drift(planned, counts, count)
-        return Recorded(operation_id, counts)
+        return replace(recorded, counts=counts)
 
     async def _insert_with_checked_plan(
         self, conn: Connection, plan_token: str
@@ -222,15 +229,15 @@ class Submission:
         """Insert the operation with the jobs of its plan."""
         planned, _ = await plan.unsealed(conn, plan_token, self.subject)
         async with self._reading(conn):
-            if (operation_id := await self._insert_row(conn)) is None:
+            if (recorded := await self._insert_row(conn)) is None:
                 return None
-            counts, _ = await self._bind(conn, operation_id, planned)
-        return Recorded(operation_id, counts)
+            counts, _ = await self._bind(conn, recorded, planned)
+        return replace(recorded, counts=counts)
 
-    async def _insert_row(self, conn: Connection) -> UUID | None:
-        """Return the new operation's id, or None if its idempotency key was used before."""
-        operation_id: UUID | None = await run.value(conn, "submitting/submit", self.params)
-        return operation_id
+    async def _insert_row(self, conn: Connection) -> "Recorded | None":
+        """Return the new operation, or None if its idempotency key was used before."""
+        row = await run.row(conn, "submitting/submit", self.params)
+        return None if row is None else Recorded(row["id"], row["hold_jobs"])
 
     def _check_drift(self, planned: Plan, counts: list[Row], count: Count) -> None:
         """Raise PlanDrifted if the stored jobs differ too much from the preview."""
@@ -243,26 +250,23 @@ class Submission:
             raise PlanDrifted.of(drift)
 
     async def _bind(
-        self, conn: Connection, operation_id: UUID, planned: Plan
+        self, conn: Connection, recorded: "Recorded", planned: Plan
     ) -> tuple[list[Row], Count]:
         """Store which jobs of its plan an operation may change, and return their counts."""
         subject = self.subject
         jobs = await self.candidates.narrowed(conn)
         previewed_at = planned.bound.counted_at or planned.made_at
         preview = {
-            "id": operation_id,
+            "id": recorded.id,
             "jobs": planned.count.jobs,
             "unchecked": planned.count.unchecked,
             "at": previewed_at,
         }
         await run.count(conn, "submitting/note_previewed", preview)
-        adds_running = await self._awaits_prefetched(conn)
-        counts = await _confirm_jobs(
-            conn, operation_id, subject, jobs, planned.bound, adds_running=adds_running
-        )
+        counts = await self._confirm(conn, recorded, jobs, planned.bound)
         skipped = await skips.store(
             conn,
-            operation_id,
+            recorded.id,
             subject,
             jobs,
             planned=planned.count,
@@ -271,20 +275,16 @@ class Submission:
         )
         return counts, replace(count_of(counts)[0], skipped=skipped)
 
-    async def _awaits_prefetched(self, conn: Connection) -> bool:
-        """Return whether the running jobs are confirmed too, in case they return to their queue.
-
-        A hold makes workers hand back their prefetched jobs, which count as running. Unless the
-        operation changes them, they start when the hold ends. An approval policy, a continuation
-        and a comparison need exactly the jobs that were counted.
-        """
-        jobs = self.candidates
-        if not self.params["hold_jobs"] or jobs.among is not None or jobs.before_comparison:
-            return False
+    async def _confirm(
+        self, conn: Connection, recorded: "Recorded", jobs: Candidates, bound: Bound | None = None
+    ) -> list[Row]:
         subject = self.subject
-        parsed = ParsedOperation(kinds.parse(subject.op_kind, subject.spec), subject.filter)
-        misses_running = parsed.follows_attempts and JobState.RUNNING not in parsed.spec.states
-        return misses_running and await approval.policy(conn) is None
+        claimed = None
+        if recorded.holds_jobs and subject.op_kind != UNDO:
+            parsed = ParsedOperation(kinds.parse(subject.op_kind, subject.spec), subject.filter)
+            parsed = parsed if self.params["continues"] is None else parsed.continued()
+            claimed = prefetched.candidates(parsed, jobs)
+        return await _confirm_jobs(conn, recorded.id, subject, jobs, bound, claimed=claimed)
 
 
 @dataclass(frozen=True, slots=True)
@@ -292,6 +292,7 @@ class Recorded:
     """A new operation, and the counts of its confirmed jobs if it had a plan token."""
 
     id: UUID
+    holds_jobs: bool
     counts: list[Row] | None = None
 
 
@@ -302,29 +303,28 @@ async def _confirm_jobs(
     jobs: Candidates,
     bound: Bound | None = None,
     *,
-    adds_running: bool = False,
+    claimed: Candidates | None = None,
 ) -> list[Row]:
     """Store the matching jobs within the bound, and return their counts.
 
-    With `adds_running`, the matching running jobs are stored too, but aren't in the counts.
+    Each row also has the ids of the `claimed` jobs, which are neither stored nor counted.
     """
-    if adds_running:
-        with_running = run.statement("kinds/unended_or_running").format(jobs=jobs.jobs)
-        jobs = replace(jobs, jobs=sql.SQL("({})").format(with_running))
-    params = {
-        "operation": operation_id,
-        "needs_failure": _needs_failure(subject),
-        "adds_running": adds_running,
-    }
+    params = {"operation": operation_id, "needs_failure": _needs_failure(subject)}
+    fragments: dict[str, sql.Composable] = {"claimed": sql.NULL}
+    if claimed is not None:
+        ids = run.statement("selecting/ids_of_jobs")
+        fragments["claimed"] = ids.format(jobs=claimed.jobs, filter=claimed.where)
+        params |= claimed.params
     store = partial(Candidates.read, **params, **asdict(bound or Bound()))
     if subject.op_kind != UNDO:
-        fragments = {"has_run": run.statement("submitting/has_run")}
+        fragments["has_run"] = run.statement("submitting/has_run")
         return await store(jobs, conn, "submitting/confirm_jobs", fragments)
     # No job can join the items of an ended operation, so only the items of a search are stored.
     # That includes the jobs that can't be restored, which the undo reports as skipped.
     if jobs.among is not None:
         all_jobs = replace(jobs, where=sql.SQL("true"))
-        await store(all_jobs, conn, "submitting/confirm_jobs", {"has_run": sql.SQL("false")})
+        fragments["has_run"] = sql.SQL("false")
+        await store(all_jobs, conn, "submitting/confirm_jobs", fragments)
     return await jobs.read(conn, jobs.counts)
 
 
@@ -392,7 +392,7 @@ def submit_params(
     trial = new_trial(subject.op_kind, options.get("trial"))
     actor = options.get("actor")
     return {
-        "hold_jobs": bool(hold),
+        "hold_jobs": hold,
         "overtakes": list(options.get("overtakes", ())),
         "trial": None if trial is None else Jsonb(trial),
         "new_id": None,

@@ -24,7 +24,6 @@ from django.urls import path, reverse
 from django.utils.timezone import get_current_timezone
 
 from awa.batch import headline, holds, kinds, preview_outline
-from awa.batch.fleet import may_hold
 from awa.batch.previewing.preview import preview
 from awa.batch.records.read import operations_page
 from awa.batch.submitting.submit import submit
@@ -163,9 +162,10 @@ class JobAdmin(_Pages):
             if request.method == "POST" and _try_submit(request, *operation):
                 return self._redirect("job_changelist")
             plan = _run(preview, *operation, plan_limits=Settings.from_env().plan_limits)
-            can_hold = _can_hold(form.spec, plan["filter"])
-            is_held = can_hold and _wants_hold(request, kind)
-            page |= {"can_hold": can_hold, "is_held": is_held}
+            choice = holds.from_form(request.POST)
+            page["can_hold"] = kind.can_hold and JobState.AVAILABLE in kind.eligible
+            page["proposes_hold"] = kind.holds_by_default
+            page["is_held"] = kind.holds_by_default if choice is None else choice
             command = form.spec.command(plan["total_matched"])
             idempotency_key = uuid4()  # sending the form twice submits one operation
             page |= {"preview": plan, "command": command, "key": idempotency_key}
@@ -268,16 +268,6 @@ def _may_submit(request: Any, kind: type[kinds.Kind]) -> bool:
     return bool(request.user.has_perm(right))
 
 
-def _can_hold(spec: kinds.Kind, job_filter: Mapping[str, Any]) -> bool:
-    suits_kind = spec.can_hold and JobState.AVAILABLE in spec.eligible
-    return suits_kind and _run(may_hold) and _run(holds.is_possible, job_filter)
-
-
-def _wants_hold(request: Any, kind: type[kinds.Kind]) -> bool:
-    """Return the state of the checkbox: as it was sent, or else the console's default."""
-    return "hold_jobs" in request.POST if request.method == "POST" else kind.holds_by_default
-
-
 def _try_submit(request: Any, *operation: Any) -> bool:
     """Submit the previewed kind, filter and spec. Returns False if it needs a new preview."""
     try:
@@ -290,7 +280,7 @@ def _try_submit(request: Any, *operation: Any) -> bool:
             plan_token=request.POST.get("plan_token", ""),
             idempotency_key=request.POST.get("key"),
             reason=request.POST.get("reason") or None,
-            hold_jobs="hold_jobs" in request.POST,
+            hold_jobs=holds.from_form(request.POST),
         )
     except (Conflict, ValidationError) as error:
         messages.error(request, error.message)

@@ -86,7 +86,7 @@ class FilterField:
     hint: str | None = None
     """If `sql` is slow: a cheap condition that all of its matches meet, for prefilters."""
     rule_type: str | None = None
-    """The SQL type in which rules read the value. Without one, rules and `hold_jobs` refuse it."""
+    """The SQL type in which rules read the value. Without one, rules refuse the field."""
     rule_sql: str | None = None
     """The condition for the value as a rule stores it, if `sql` needs a converted value."""
     refusal: str | None = None
@@ -112,5 +112,5 @@ class FilterField:
 
     @property
     def can_hold(self) -> bool:
-        """True if an operation with `hold_jobs` may have the field."""
+        """True if the hold of an operation can evaluate the field, and so needs no ids."""
         return bool(self.rule_type or self.traits & (Trait.OWN_MATCH | Trait.NOT_WAITING))

@@ -53,6 +53,7 @@ LARGE_SLOT_BYTES: Final = 3 * 1024**3
 PAUSED_MAX_ROWS: Final = 1_000
 LIMITED_MAX_ROWS: Final = 100
 TROUBLED_MAX_ROWS: Final = 1_000
+HOLD_IDLE_MAX_S: Final = 600.0
 FOLLOW_UPS_MAX_ROWS: Final = 10_000
 
 
@@ -117,6 +118,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
         "notice": Query("watching/failed_notice", {}, first),
         "receivers": Query("notifying/failing_receivers", {}, list),
         "gates": Query("gates/at_gates", {}, list),
+        "stalled_holds": Query("records/stalled_holds", {"idle_s": HOLD_IDLE_MAX_S}, list),
         "throttled": Query("running/throttled", {}, list),
         "follow_ups": Query(
             "monitoring/pending_follow_ups",

@@ -21,6 +21,7 @@ def about_operations(facts: Mapping[str, Any]) -> Iterator[Finding]:
     yield from _rules(facts["rules"], facts["now"])
     yield from _webhook(facts["notice"])
     yield from _gates(facts["gates"])
+    yield from _stalled_holds(facts["stalled_holds"])
     yield from _throttled(facts["throttled"])
 
 
@@ -154,6 +155,21 @@ def _gates(operations: list[Row]) -> Iterator[Finding]:
                 page="operations",
                 subject=str(row["id"]),
             )
+
+
+def _stalled_holds(operations: list[Row]) -> Iterator[Finding]:
+    for row in operations:
+        yield Finding(
+            "hold_stalled",
+            Severity.WARNING,
+            f"An operation holds its jobs, but stands still: {row['op_kind']}",
+            f"It is {row['state']}, and has taken no step for {format_span(row['idle_s'])}. The "
+            "jobs that it has yet to change can't start.",
+            "See why it waits, and let it continue. Stopping it releases the jobs unchanged.",
+            f"awa bulk show {row['id']}",
+            page="operations",
+            subject=str(row["id"]),
+        )
 
 
 def _throttled(operations: list[Row]) -> Iterator[Finding]:

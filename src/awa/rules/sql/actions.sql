@@ -52,7 +52,8 @@ END $$;
 
 CREATE OR REPLACE VIEW awa.active_rules AS
 SELECT rule.* FROM awa.rules rule
- WHERE rule.ended_at IS NULL AND (rule.expires_at IS NULL OR rule.expires_at > clock_timestamp());
+ WHERE rule.ended_at IS NULL AND (rule.expires_at IS NULL OR rule.expires_at > clock_timestamp())
+   AND (rule.begins_at IS NULL OR rule.begins_at <= clock_timestamp());
 
 -- Returns whether a rule with this spec only reports what it would do.
 CREATE OR REPLACE FUNCTION awa.observes(p_spec jsonb) RETURNS boolean

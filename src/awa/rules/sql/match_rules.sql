@@ -179,7 +179,11 @@ BEGIN
     SELECT r.id, r.action, r.created_at, j.job_id, j.lane_seq, j.slot, j.run_at, j.verdict,
            j.is_done, j.value, CASE WHEN r.has_values THEN awa.value_key(j.value) END
       FROM (SELECT rule.*, rule.spec ->> 'per' AS per, substr(rule.spec ->> 'per', 5) AS per_name,
-                   rule.spec ? 'per' OR rule.action = 'breaker' AS has_values
+                   rule.spec ? 'per' OR rule.action = 'breaker' AS has_values,
+                   -- A long list would otherwise be unpacked again for each job.
+                   CASE WHEN rule.job_ids IS NOT NULL THEN rule.job_ids * (
+                       SELECT int8multirange(int8range(min(job_id), max(job_id), '[]')) FROM jobs)
+                   END AS listed_ids
               FROM awa.active_rules rule WHERE rule.id = ANY (candidates) OFFSET 0) r
      CROSS JOIN LATERAL awa.rule_filter(r.filter) f
      CROSS JOIN LATERAL (SELECT CASE WHEN f.workflow_id IS NOT NULL
@@ -221,7 +225,7 @@ BEGIN
                                        j.attempt) awaits
             WHERE CASE WHEN (
                        (j.queue = ANY (r.queues) AND j.job_id <@ family.ids
-                        AND j.job_id <= r.guards_up_to AND r.job_ids @> j.job_id) IS NOT FALSE
+                        AND j.job_id <= r.guards_up_to AND r.listed_ids @> j.job_id) IS NOT FALSE
                        -- generated: conditions
                        AND (f.kind IS NULL OR j.kind = f.kind)
                        AND (f.tag IS NULL OR f.tag::text = ANY (j.tags))

@@ -6,7 +6,7 @@
 --   close    Its working state is deleted, and its changes become an operation that can be undone.
 --
 -- The hold of an operation is a rule too. It has the operation's id, and in `guards_up_to` the
--- highest job id that it covers.
+-- highest job id that it covers. See batch/sql/holds.sql.
 
 -- Returns whether the default of AWA_MASKED_KEYS hides an argument. The database doesn't know the
 -- setting, so programs also hide the values when they read them. A test compares the two lists.
@@ -128,7 +128,7 @@ BEGIN
         OR names && awa.filter_fields('not_in_exclusions')
         OR coalesce(p_excluded -> 'context_in', p_excluded -> 'metadata_in') -> 1 IS NOT NULL
         OR awa.wrong_rule_field(p_excluded - exempt) IS NOT NULL THEN
-        RAISE EXCEPTION 'a rule or hold_jobs can''t exclude jobs by % with this value',
+        RAISE EXCEPTION 'a rule can''t exclude jobs by % with this value',
             quote_literal(array_to_string(names, ', ')) USING ERRCODE = '22023', COLUMN = 'filter';
     END IF;
 END $$;
@@ -156,7 +156,7 @@ BEGIN
     SELECT field INTO bad_field FROM unnest(awa.filter_fields('not_in_holds')) field
      WHERE new.filter ? field;
     IF bad_field IS NOT NULL THEN
-        RAISE EXCEPTION 'a rule or hold_jobs can''t select jobs by %', quote_literal(bad_field)
+        RAISE EXCEPTION 'a rule can''t select jobs by %', quote_literal(bad_field)
             USING ERRCODE = '22023', COLUMN = 'filter';
     END IF;
     BEGIN
@@ -189,8 +189,13 @@ CREATE OR REPLACE TRIGGER check_rule BEFORE INSERT OR UPDATE OF spec, filter, ex
     ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.check_rule();
 
 CREATE OR REPLACE TRIGGER append_only
-    BEFORE UPDATE OF id, action, queues, reason, created_by, created_at, guards_up_to, job_ids
+    BEFORE UPDATE OF id, action, queues, reason, created_by, created_at
     ON awa.rules EXECUTE FUNCTION awa.refuse_change();
+
+CREATE OR REPLACE TRIGGER only_of_operations
+    BEFORE UPDATE OF begins_at, guards_up_to, job_ids ON awa.rules
+    FOR EACH ROW WHEN (old.guards_up_to IS NULL OR new.guards_up_to IS NULL)
+    EXECUTE FUNCTION awa.refuse_change();
 
 CREATE OR REPLACE TRIGGER end_once BEFORE UPDATE OF spec, expires_at, ended_at, ended_by
                                               ON awa.rules
@@ -423,46 +428,3 @@ BEGIN
     INSERT INTO awa.fleet_operations (operation_id, databases, left_out)
     SELECT p_id, rule.databases, '{}' WHERE rule.databases IS NOT NULL;
 END $$;
-
--- Gives an operation with hold_jobs a hold for its jobs, and ends the hold with the operation.
-CREATE OR REPLACE FUNCTION awa.guard_operation() RETURNS trigger
-LANGUAGE plpgsql VOLATILE AS $$
-DECLARE
-    states jsonb := coalesce(new.filter -> 'states', '["available", "scheduled", "retryable"]');
-BEGIN
-    IF tg_op = 'UPDATE' THEN
-        UPDATE awa.rules rule SET ended_at = clock_timestamp(), ended_by = session_user
-         WHERE rule.id = new.id AND rule.ended_at IS NULL;
-        RETURN NULL;
-    ELSIF awa.kind_is(new.op_kind, 'without_hold') THEN
-        RAISE EXCEPTION 'an operation of the kind % can''t hold its jobs', new.op_kind
-            USING ERRCODE = '22023', COLUMN = 'hold_jobs';
-    END IF;
-    states := to_jsonb(ARRAY(
-        SELECT selected_state FROM jsonb_array_elements_text(states) selected_state
-         WHERE selected_state = coalesce(new.filter ->> 'state', selected_state)
-           AND (selected_state = 'retryable'
-                OR (new.op_kind <> 'retry'
-                    OR selected_state = 'available' AND new.spec @> '{"available": true}')
-                   AND NOT new.filter ?| '{failed_at_gte,failed_at_lt}')));
-    -- A sequence that was never called hasn't given out its last_value. HAVING makes job_ids null,
-    -- rather than empty, for a filter without ids.
-    INSERT INTO awa.rules (id, action, spec, filter, reason, created_by, guards_up_to, job_ids)
-    SELECT new.id, 'hold', '{}', new.filter - 'ids' || jsonb_build_object('states', states),
-           new.reason, coalesce(new.submitted_by, session_user),
-           counter.last_value - (NOT counter.is_called)::int,
-           (SELECT coalesce(range_agg(int8range(listed_id::bigint, listed_id::bigint, '[]')), '{}')
-              FROM jsonb_array_elements_text(new.filter -> 'ids') listed_id
-             WHERE listed_id::bigint < 9223372036854775807 HAVING new.filter ? 'ids')
-      FROM awa.job_positions counter
-     -- These fields select ended or running jobs, which can't start.
-     WHERE NOT new.filter ?| awa.filter_fields('not_waiting');
-    RETURN NULL;
-END $$;
-
-CREATE OR REPLACE TRIGGER begin_hold AFTER INSERT ON awa.batch_operations
-    FOR EACH ROW WHEN (new.hold_jobs) EXECUTE FUNCTION awa.guard_operation();
-
-CREATE OR REPLACE TRIGGER end_hold AFTER UPDATE OF state ON awa.batch_operations
-    FOR EACH ROW WHEN (new.hold_jobs AND new.state IN ('completed', 'cancelled', 'failed'))
-    EXECUTE FUNCTION awa.guard_operation();

@@ -76,7 +76,8 @@ class BulkBase(Generic[OperationResult, PreviewResult]):
                 - `max_rows_per_second`: The maximum number of jobs to process per second.
                 - `max_jobs`: The maximum number of jobs to select.
                 - `not_before`: The earliest time to start, with a time zone.
-                - `hold_jobs`: Keep the jobs from starting until the operation reaches them.
+                - `hold_jobs`: Keep the jobs from starting until the operation reaches them. By
+                  default, the kind decides.
                 - `trial`: Try the change on a sample first, such as `{"jobs": 50}`.
                 - `priority`: The priority of the operation itself, from 1 (first) to 4 (last).
 

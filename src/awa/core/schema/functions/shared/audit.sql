@@ -54,7 +54,8 @@ END $$;
 
 CREATE OR REPLACE TRIGGER append_only
     BEFORE TRUNCATE OR UPDATE OF id, op_kind, filter, spec, submitted_by, submitted_at, reason,
-                                 max_jobs, not_before, undo_of, hold_jobs, continues, first_operation
+                                 max_jobs, not_before, undo_of, hold_jobs, hold_is_default,
+                                 continues, first_operation
     ON awa.batch_operations WHEN (NOT awa.is_owner()) EXECUTE FUNCTION awa.refuse_change();
 
 CREATE OR REPLACE TRIGGER append_only
