@@ -1,13 +1,15 @@
 -- Cancelling a cancelled job changes nothing about the job, but it is a decision: the undo of the
 -- first cancellation must not start the job. The job's history records it.
 
--- Returns when cancelled jobs were cancelled again. It is inlined.
--- index: job_changes primary key
+-- Returns when cancelled jobs were cancelled again, one by one or in bulk. It is inlined.
+-- index: job_changes primary key, reselected_jobs_by_job
 CREATE OR REPLACE FUNCTION awa.repeated_cancellations()
 RETURNS TABLE (job_id bigint, at timestamptz)
 LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT entry.job_id, entry.at FROM awa.job_changes entry
-     WHERE split_part(entry.change, ' ', 1) = 'confirmed';
+     WHERE split_part(entry.change, ' ', 1) = 'confirmed'
+    UNION ALL
+    SELECT again.job_id, again.at FROM awa.reselected_jobs again WHERE again.is_in_force;
 END;
 
 -- Records that cancelled jobs were cancelled again. Returns those of the jobs that aren't cancelled
