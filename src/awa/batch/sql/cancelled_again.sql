@@ -33,25 +33,23 @@ BEGIN
       FROM chain ORDER BY job_id, depth DESC;
 END $$;
 
--- Records the given jobs that an undo could restart, and that only other searches have cancelled.
+-- Returns the given jobs that an undo could restart, and that only other searches have cancelled.
 -- index: rule_jobs primary key, reselected_jobs_by_job; the indexes of the functions that it calls
 -- bound: the given jobs, for each operation since their cancellation that can cancel jobs
--- params: the locked cancellation, and jobs that it selects
-CREATE OR REPLACE FUNCTION awa.reselect_jobs(p_operation uuid, p_ids bigint[]) RETURNS void
+-- params: the filter of a cancellation, as an operation stores it, and jobs that it selects
+CREATE OR REPLACE FUNCTION awa.jobs_to_reselect(p_search jsonb, p_ids bigint[])
+RETURNS SETOF bigint
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
-DECLARE
-    search constant jsonb := (SELECT own.filter FROM awa.batch_operations own
-                               WHERE own.id = p_operation);
-    added bigint;
 BEGIN
     IF cardinality(p_ids) = 0 THEN RETURN; END IF;
+    RETURN QUERY
     WITH jobs AS MATERIALIZED (
         SELECT * FROM awa.cancelled_with(p_ids)
     ), running AS MATERIALIZED (
         SELECT * FROM awa.in_last_attempt(p_ids)
     ), operations AS MATERIALIZED (
-        SELECT operation, operation.op_kind = 'cancel' AND operation.filter = search AS is_same
+        SELECT operation, operation.op_kind = 'cancel' AND operation.filter = p_search AS is_same
           FROM awa.operations_since((SELECT min(root_at) FROM jobs)) operation
          WHERE EXISTS (SELECT FROM jobs)
            AND (awa.kind_is(operation.op_kind, 'cancels') OR operation.undo_of IS NOT NULL)
@@ -69,7 +67,7 @@ BEGIN
          WHERE coalesce(item.processed_at >= job.root_at, false)
         UNION ALL
         -- A rule, until its changes become an operation.
-        SELECT job.job_id, rule.filter = search
+        SELECT job.job_id, rule.filter = p_search
           FROM awa.rules rule, jobs job,
                LATERAL (SELECT * FROM awa.rule_jobs entry
                          WHERE entry.rule_id = rule.id AND entry.job_id = job.root_id
@@ -77,7 +75,7 @@ BEGIN
          WHERE rule.action = 'cancel' AND rule.closed_at IS NULL AND ruled.outcome = 'changed'
         UNION ALL
         -- A job in its last attempt, or one that was cancelled after it and has a pending item.
-        SELECT last.job_id, other.filter = search
+        SELECT last.job_id, other.filter = p_search
           FROM awa.last_attempts last JOIN awa.batch_operations other ON other.id = last.operation_id
          WHERE last.job_id = ANY (p_ids)
            AND (last.lane_seq IN (SELECT lane_seq FROM running)
@@ -89,16 +87,41 @@ BEGIN
                 UNION ALL SELECT job_id, decided_at FROM running) job,
                LATERAL (SELECT * FROM awa.reselected_jobs WHERE job_id = job.job_id OFFSET 0) again
          WHERE again.is_in_force AND again.at > job.cancelled_at
-           AND search = (SELECT other.filter FROM awa.batch_operations other
+           AND p_search = (SELECT other.filter FROM awa.batch_operations other
                           WHERE other.id = again.operation_id)
     )
+    SELECT job_id FROM decisions GROUP BY job_id HAVING NOT bool_or(is_same);
+END $$;
+
+-- Records the result of awa.jobs_to_reselect for a locked cancellation, and counts it.
+-- index: the indexes of awa.jobs_to_reselect
+-- bound: as awa.jobs_to_reselect
+CREATE OR REPLACE FUNCTION awa.reselect_jobs(p_operation uuid, p_ids bigint[]) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    added bigint;
+BEGIN
     INSERT INTO awa.reselected_jobs (job_id, operation_id, last_step)
-    SELECT job_id, p_operation, p_operation FROM decisions GROUP BY job_id HAVING NOT bool_or(is_same)
+    SELECT job.id, own.id, own.id
+      FROM awa.batch_operations own, awa.jobs_to_reselect(own.filter, p_ids) job(id)
+     WHERE own.id = p_operation
     ON CONFLICT DO NOTHING;
     GET DIAGNOSTICS added = ROW_COUNT;
     UPDATE awa.batch_operations own SET reselected = own.reselected + added
      WHERE own.id = p_operation AND added > 0;
 END $$;
+
+-- Returns from when on an undo can restart jobs that other searches have cancelled, or null.
+-- bound: the operations and the rules
+CREATE OR REPLACE FUNCTION awa.others_cancel_since(p_search jsonb) RETURNS timestamptz
+LANGUAGE sql STABLE
+    RETURN least((SELECT min(least(other.started_at, other.submitted_at))
+                    FROM awa.batch_operations other
+                   WHERE other.processed > 0
+                     AND (awa.kind_is(other.op_kind, 'cancels') OR other.undo_of IS NOT NULL)
+                     AND (other.op_kind <> 'cancel' OR other.filter <> p_search)),
+                 (SELECT min(rule.created_at) FROM awa.rules rule
+                   WHERE rule.action = 'cancel' AND rule.closed_at IS NULL));
 
 -- Returns the latest operation that has selected a cancelled job too, and isn't undone, or null.
 -- After the undo of its undo, that is the operation to undo next.
