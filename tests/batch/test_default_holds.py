@@ -11,6 +11,7 @@ from awa.batch.gates import approval
 from awa.batch.kinds import KINDS
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import undo
+from awa.core.db import run
 from awa.core.engine import confirm
 from awa.monitoring.diagnosing import diagnosis
 from tests.batch.kit import WORK, add_jobs, check_sums, operate, run_to_end, undone, value
@@ -172,6 +173,8 @@ async def test_undo_takes_back_prefetched_jobs(conn, world, runner, kind, outcom
     done = await operate(conn, runner, kind, {}, WORK)
     prefetched = await world.claim(limit=2)
     operation = await undo(conn, done["id"])
+    params = {"runtime": world.runtime_id, "rules": [operation["id"]]}
+    assert len(await run.value(conn, "worker/attempts_under", params)) == 2
     await world.finish(prefetched, "returned")
     await run_to_end(runner)
     assert (await check_sums(conn, operation["id"]))["processed"] == 3

@@ -188,6 +188,7 @@ class Episode:
         if self.has_rate and queue == QUEUES[0]:
             promises.check_rate(claimed, memory.starts[queue], RATE)
         promises.check_jobs(memory)
+        return [row.job_id for row in claimed.jobs]
 
     async def _run(self, attempt, outcome):
         app, job = self.stage.app, self.memory.jobs[attempt.row.job_id]
@@ -241,6 +242,9 @@ class Episode:
         where = {"ids": self.random.choice((ids, ids, ids[:1], ids[-1:]))}
         self.story.append(f"{name} {spec} {where}")
         operation = Operation((await submit(self.conn, name, where, spec))["id"], name)
+        if name in promises.HOLDING_KINDS and self.random.random() < 0.5:
+            started = await self._claim(self.random.choice(QUEUES))
+            promises.check_held(started, where["ids"])
         before, _ = await self._carry_out(operation)
         promises.check_operation(operation, spec, before, self.memory)
         return await self._lead()

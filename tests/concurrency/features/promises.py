@@ -7,6 +7,8 @@ from tests.concurrency.features.scene import ENDED, QUEUES, RENAMED, Memory, Ope
 
 # What an undo may restore, besides tags and the state.
 VALUES = ("queue", "priority", "run_at", "max_attempts", "args", "name", "most")
+HOLDING_KINDS = {"cancel", "dedupe", "erase", "reschedule", "move_queue", "edit_args", "set_kind"}
+HOLDING_KINDS |= {"set_concurrency"}
 
 
 def unique_key(name, args):
@@ -128,6 +130,11 @@ def check_start(job: Seen, memory: Memory):
     rule = memory.rule
     if rule is not None and rule.kind in ("cancel", "hold"):
         assert job.name != rule.filter["kind"], f"a job passes the rule {rule.kind}: {job}"
+
+
+def check_held(started, selected):
+    """Check that no job starts unchanged after the submission of its operation."""
+    assert not set(started) & set(selected), f"selected jobs have started unchanged: {started}"
 
 
 def check_rate(claimed, starts, rate):

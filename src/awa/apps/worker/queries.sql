@@ -54,10 +54,10 @@ SELECT array_agg(r.id) FROM awa.active_rules r
 
 -- name: attempts_under
 -- Returns the positions of a runtime's open attempts that these rules apply to.
--- index: the indexes of awa.attempts_under
+-- index: the indexes of awa.attempts_to_return
 -- params: runtime, rules
-SELECT ARRAY(SELECT a.lane_seq FROM unnest(%(rules)s::uuid[]) r(id),
-                    awa.attempts_under(r.id, %(runtime)s) a)
+SELECT ARRAY(SELECT unnest(awa.attempts_to_return(r.id, %(runtime)s))
+               FROM unnest(%(rules)s::uuid[]) r(id))
 
 
 -- name: confirm_rules

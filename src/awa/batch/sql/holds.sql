@@ -127,6 +127,35 @@ LANGUAGE sql VOLATILE AS $$
     SELECT pg_notify('awa_control', '{"rules": true}');
 $$;
 
+-- Returns the positions of a worker's open attempts that a rule applies to. The worker hands back
+-- those that haven't started.
+-- index: the indexes of awa.attempts_under; ready_entries (lane_id, lane_seq), primary keys
+-- bound: the worker's attempts
+-- Such a job gets a new position, which an undo would take for a change. So the hold of an undo
+-- records the old position, as it does for a job that it parks.
+CREATE OR REPLACE FUNCTION awa.attempts_to_return(p_rule uuid, p_runtime uuid) RETURNS bigint[]
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
+DECLARE
+    open record;
+BEGIN
+    SELECT array_agg(attempt.lane_id) AS lanes, array_agg(attempt.lane_seq) AS seqs INTO open
+      FROM awa.attempts_under(p_rule, p_runtime) attempt;
+    IF open.seqs IS NOT NULL AND EXISTS (SELECT FROM awa.batch_operations operation
+                                          WHERE operation.id = p_rule
+                                            AND operation.undo_of IS NOT NULL) THEN
+        PERFORM awa.begin_ring_read();
+        INSERT INTO awa.rule_jobs (rule_id, job_id, outcome, attempt, held_from)
+        SELECT p_rule, entry.job_id, 'held', entry.attempt,
+               int8multirange(int8range(claimed.seq, claimed.seq + 1))
+          FROM unnest(open.lanes, open.seqs) claimed(lane_id, seq)
+         CROSS JOIN LATERAL (SELECT stored.job_id, stored.attempt FROM awa.ready_entries stored
+                              WHERE stored.lane_id = claimed.lane_id
+                                AND stored.lane_seq = claimed.seq OFFSET 0) entry
+            ON CONFLICT DO NOTHING;
+    END IF;
+    RETURN open.seqs;
+END $$;
+
 -- Keeps the hold of an operation in step with the operation.
 CREATE OR REPLACE FUNCTION awa.guard_operation() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
