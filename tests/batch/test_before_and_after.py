@@ -7,7 +7,6 @@ import pytest
 
 import awa as library
 from awa.batch import KINDS, consequences_of_job
-from awa.batch.advice.running_jobs import MISSES_RUNNING
 from awa.batch.kinds.effects import Effect
 from awa.batch.previewing.outline import outline
 from awa.batch.previewing.preview import preview
@@ -199,22 +198,6 @@ async def test_retry_shows_when_its_jobs_ended(conn, client):
         )
     seen = await preview(conn, "retry", MAIL, {})
     assert facts(seen) == {"ended": ("2 (11 h to 2 d ago)", None), "due": ("none", "2 now")}
-
-
-async def test_cancel_suggests_including_running_jobs_only_while_some_run(conn, world, console):
-    async def is_suggested(jobs, spec):
-        return MISSES_RUNNING in (await preview(conn, "cancel", jobs, spec))["warnings"]
-
-    await add_jobs(conn, 2, queue="mail")
-    assert not await is_suggested(MAIL, {})
-    running = await world.claim(1, "mail")
-    assert await is_suggested(MAIL, {})
-    assert not await is_suggested(MAIL, {"running": True})
-    assert not await is_suggested(MAIL | {"state": "retryable"}, {})
-    page = await console.get("/operations/new?q=queue:mail&op_kind=cancel&check=1")
-    assert "Include the running jobs" in page.one(id="check").text
-    await world.finish(running, "retried", delay_s=5, error={"error": "no"})
-    assert not await is_suggested(MAIL, {})
 
 
 def test_terminal_shows_no_boilerplate(awa):

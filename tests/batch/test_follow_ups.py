@@ -7,7 +7,6 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from awa.batch.controlling import control
-from awa.batch.previewing.preview import preview
 from awa.batch.records import taken
 from awa.batch.submitting.submit import submit
 from awa.core.query.redaction.masking import Mask, hidden_in_output
@@ -92,46 +91,6 @@ async def test_report_offers_only_the_jobs_that_were_taken_from_its_search(
     assert report.startswith(f"3 jobs still wait in {spec.get('queue', 'email')}")
     await follow(report, "To cancel them too", source=SOURCE, changes=meant, runner=runner)
     assert await taken.of(conn, cancel) == []
-
-
-@pytest.mark.parametrize(
-    ("field", "is_paused"), [*((field, False) for field in TAKERS), ("queue", True)]
-)
-async def test_advice_of_a_preview_spares_the_jobs_that_its_search_excludes(
-    conn, runner, follow, field, is_paused
-):
-    meant = await add_tenants(conn)
-    kind, spec = TAKERS[field]
-    shared = {"queue": "email", "kind": "work", "priority": 2, "args_contains": {"region": "eu"}}
-    shared["run_at_lt"] = filter_of(SEARCH)["run_at_lt"]
-    await add_jobs(conn, 30, **ACME | {"args": {"tenant": "globex", "region": "eu"}})
-    await add_jobs(conn, 1, **ACME)  # which the other operation has yet to reach
-    other = await submit(conn, kind, shared, spec, max_rows_per_second=20)
-    while (await now(conn, other))["processed"] < len(meant):
-        await runner.step()
-    if is_paused:
-        await control.pause(conn, other["id"])
-    warnings = (await preview(conn, "cancel", filter_of(SEARCH), {}))["warnings"]
-    await control.cancel(conn, other["id"])
-    await run_to_end(runner)
-    await follow(
-        "\n".join(warnings),
-        "afterwards",
-        source="batch/advice/overlap_words.py",
-        changes=meant,
-        runner=runner,
-    )
-
-
-async def test_preview_has_no_command_if_the_other_operation_mixes_in_other_jobs(conn, runner):
-    await add_jobs(conn, 1, queue="sms")
-    await add_jobs(conn, 60, queue="email")
-    move = await submit(conn, "move_queue", EVERYTHING, {"queue": "slow"}, max_rows_per_second=20)
-    while not (await now(conn, move))["processed"]:
-        await runner.step()
-    warnings = (await preview(conn, "cancel", {"queue": "email"}, {}))["warnings"]
-    (advice,) = (text for text in warnings if "has taken by then" in text)
-    assert "awa bulk" not in advice
 
 
 async def test_suggestion_keeps_the_terms_that_are_still_true(conn, runner):

@@ -50,24 +50,24 @@ async def test_scheduled_erasure_causes_no_refusal_and_no_warning(conn, as_role,
 
 @HIDDEN
 @pytest.mark.parametrize(
-    ("op_kind", "spec"), [("move_queue", {"queue": "slow"}), ("dedupe", {"per": "args"})]
+    ("op_kind", "spec"), [("move_queue", {"queue": "slow"}), ("set_kind", {"kind": "new"})]
 )
 async def test_warning_does_not_confirm_a_guess(conn, as_role, search, op_kind, spec):
     (right,) = await add_jobs(conn, 1, queue="mail", args={"password": SECRET})
     (wrong,) = await add_jobs(conn, 1, queue="mail", args={"password": "guess"})
     other = await submit(conn, op_kind, search, spec)
     api = as_role("operator")
-    of_right = await warnings(api, {"queue": "mail", "ids": [right]})
-    assert of_right == await warnings(api, {"queue": "mail", "ids": [wrong]})
+    of_right = await warnings(api, {"queue": "mail", "kind": "work", "ids": [right]})
+    assert of_right == await warnings(api, {"queue": "mail", "kind": "work", "ids": [wrong]})
     assert any(other["id"].hex[:8] in warning for warning in of_right)
 
 
 async def test_edit_of_a_hidden_value_causes_no_refusal(conn, as_role):
     await add_jobs(conn, 1, queue="mail", args={"n": 1})
     edit = await submit(conn, "edit_args", {"queue": "mail"}, {"set": {"password": SECRET}})
-    for search in ({"queue": "mail"}, {"args_contains": {"n": 1}}):
-        texts = await warnings(as_role("operator"), search)
-        assert any(edit["id"].hex[:8] in text for text in texts)
+    assert await warnings(as_role("operator"), {"queue": "mail"}) == []
+    texts = await warnings(as_role("operator"), {"args_contains": {"n": 1}})
+    assert any(edit["id"].hex[:8] in text for text in texts)
 
 
 @HIDDEN

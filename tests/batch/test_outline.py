@@ -9,11 +9,12 @@ import pytest
 from awa.batch import wording
 from awa.batch.cli.preview import preview_page
 from awa.batch.continuing.continuation import preview_continuation
+from awa.batch.controlling import control
 from awa.batch.kinds import KINDS
 from awa.batch.previewing.outline import outline, with_fixed_search
 from awa.batch.previewing.preview import preview
 from awa.batch.undoing.undo import preview_undo
-from awa.core.warning_codes import Code, having
+from awa.core.warning_codes import Code
 from awa.dead_letters import service as dead_letters
 from awa.toolkit.cli.output import Output
 from tests.batch.kit import WORK, add_jobs, add_scheduled, operate, undone
@@ -52,22 +53,22 @@ async def test_console_shows_the_details_and_then_the_warnings_and_the_summary(c
     assert places == sorted(places)
 
 
-async def test_routine_remark_is_outside_the_warnings_but_stays_in_the_list(
-    console, conn, client, runner
-):
+async def test_remark_is_outside_the_warnings_but_stays_in_the_list(console, conn, client, runner):
     await add_jobs(conn, 2)
     move = await operate(conn, runner, "move_queue", {"queue": "slow"}, WORK, max_jobs=1)
     await client.pause_queue("default")
+    await control.hold_all(conn, reason="incident")
     for step, read in (("undo", preview_undo), ("continue", preview_continuation)):
         seen = await read(conn, move["id"])
-        (remark,) = having(seen["warnings"], Code.ROUTINE)
+        remark = seen["warnings"][-1]
+        assert (remark.code, "froze all operations" in remark) == (Code.REMARK, True)
         page = await console.get(f"/operations/{move['id']}/{step}")
-        assert page.one(id="remarks").text == remark
+        assert remark in page.one(id="remarks").text
         assert remark not in page.one(id="warnings").text
         before, _, after = (
             Output(file=StringIO()).as_text(preview_page(seen)).partition("Warnings:")
         )
-        assert (remark in before, "paused" in after) == (True, True)
+        assert ("froze all" in before, "paused" in after) == (True, True)
         assert " would be " in after.strip().splitlines()[-1]
 
 

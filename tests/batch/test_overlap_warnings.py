@@ -1,11 +1,10 @@
-"""A preview names the operations that have yet to change its jobs, and predicts what follows."""
+"""A preview names the operations that have yet to change its jobs, if the two conflict."""
 
 from datetime import UTC, datetime, timedelta
 
 import pytest
 
 from awa.batch.advice import overlaps
-from awa.batch.advice.general import FAILED_CAN_RESTART
 from awa.batch.controlling import control
 from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
@@ -16,7 +15,7 @@ from awa.core.warning_codes import mentions_of
 from awa.jobs.change import cancel_job
 from tests.batch.kinds.states import fail
 from tests.batch.kit import WORK, add_jobs, jobs_by, operate, run_to_end
-from tests.batch.ordering import LIMIT, awaited_by, confirmed, delayed, finish, now, stalled
+from tests.batch.ordering import LIMIT, confirmed, delayed, finish, now, stalled
 from tests.fixtures.engine import World
 
 pytestmark = pytest.mark.storage
@@ -26,7 +25,7 @@ MOVE = ("move_queue", WORK, {"queue": "slow"})
 URGENT = ("move_queue", WORK, {"queue": "urgent"})
 CANCEL = ("cancel", WORK, {})
 RETRY = ("retry", WORK, {})
-REQUESTS = [MOVE, CANCEL, RETRY, LIMIT, ("cancel", {"queue": "default"}, {})]
+QUEUE = {"queue": "default"}
 
 
 def naming(operation, summary):
@@ -55,27 +54,23 @@ async def test_preview_names_only_an_operation_on_the_same_jobs(conn, runner, ho
         await run_to_end(runner)
         other = await undo(conn, other["id"], actor="grace")
     await delayed(conn, runner, other, state)
-    (warning,) = naming(other, await preview(conn, "cancel", {"tag": "both"}, {}))
+    queues = {"queue": "slow" if how == "undo" else "default"}
+    (warning,) = naming(other, await preview(conn, "cancel", queues | {"tag": "both"}, {}))
     assert "grace" in warning
-    assert not naming(other, await preview(conn, "cancel", {"tag": "bob"}, {}))
+    assert not naming(other, await preview(conn, "cancel", queues | {"tag": "bob"}, {}))
 
 
-@pytest.mark.parametrize("other_request", REQUESTS[:4], ids=lambda request: request[0])
-@pytest.mark.parametrize("own_request", REQUESTS, ids=lambda request: request[0])
-async def test_operation_waits_exactly_if_its_preview_says_so(
-    conn, runner, own_request, other_request
-):
-    await add_retryable(conn, 2)
-    other = await stalled(conn, runner, *other_request, state="running")
-    (warning,) = naming(other, await preview(conn, *own_request))
-    awaited = await awaited_by(conn, runner, await confirmed(conn, *own_request))
-    assert ("waits for" in warning) == (awaited is not None)
+@pytest.mark.parametrize("own_request", [URGENT, CANCEL, LIMIT], ids=lambda request: request[0])
+async def test_operation_that_only_has_to_wait_gets_no_warning(conn, runner, own_request):
+    await add_jobs(conn, 2)
+    other = await stalled(conn, runner, *MOVE, state="running")
+    assert not naming(other, await preview(conn, *own_request))
 
 
 async def test_preview_of_an_undo_names_the_other_operation(conn, runner):
     await add_jobs(conn, 2)
     done = await operate(conn, runner, "set_priority", {"priority": 1}, WORK)
-    other = await stalled(conn, runner, *MOVE, state="running")
+    other = await stalled(conn, runner, "set_priority", WORK, {"priority": 3}, state="running")
     assert naming(other, await preview_undo(conn, done["id"]))
 
 
@@ -83,8 +78,9 @@ async def test_suggested_pause_lets_a_move_go_first_and_last(conn, runner, follo
     ids = await add_jobs(conn, 2)
     await add_jobs(conn, 1, kind="other")
     other = await stalled(conn, runner, *MOVE, state="running")
-    (warning,) = naming(other, await preview(conn, *URGENT))
-    await confirmed(conn, *URGENT)
+    urgent = ("move_queue", WORK | QUEUE, {"queue": "urgent"})
+    (warning,) = naming(other, await preview(conn, *urgent))
+    await confirmed(conn, *urgent)
     await follow(warning, source=SOURCE, changes=ids, add=(), runner=runner)
     await control.resume(conn, other["id"])
     await finish(conn, runner, other)
@@ -102,8 +98,8 @@ async def test_preview_says_whether_its_change_can_be_overwritten(
     tomorrow = datetime.now(UTC) + timedelta(days=1)
     other = await submit(conn, *request_, not_before=tomorrow if is_scheduled else None)
     await control.pause(conn, other["id"])
-    (warning,) = naming(other, await preview(conn, *request_))
-    assert ("overwritten" in warning) == is_overwritten
+    warnings = naming(other, await preview(conn, *request_))
+    assert ("overwritten" in str(warnings)) == is_overwritten
 
 
 async def test_cancellation_warns_about_failed_jobs_that_a_retry_will_start(conn, runner, follow):
@@ -122,21 +118,6 @@ async def test_jobs_that_the_retry_will_skip_cause_no_warning(conn, runner):
     assert not naming(retry, await preview(conn, *CANCEL))
 
 
-@pytest.mark.parametrize("restart", ["undo", "retry"])
-async def test_restart_of_such_jobs_names_the_retry_that_it_waits_for(conn, runner, restart):
-    await add_retryable(conn, 1)
-    retry = await stalled(conn, runner, *RETRY, state="running")
-    cancel = await finish(conn, runner, await confirmed(conn, *CANCEL))
-    if restart == "undo":
-        summary = await preview_undo(conn, cancel["id"])
-        later = await undo(conn, cancel["id"])
-    else:
-        summary = await preview(conn, *RETRY)
-        later = await confirmed(conn, *RETRY)
-    assert await awaited_by(conn, runner, later) == str(retry["id"])
-    assert naming(retry, summary)
-
-
 async def test_advice_for_a_retry_spares_the_jobs_of_a_running_cancellation(conn, runner):
     fraud, _ = await add_retryable(conn, 2)
     cancel = await stalled(conn, runner, "cancel", {"ids": [fraud]}, {}, state="running")
@@ -153,7 +134,8 @@ async def test_advice_for_a_retry_spares_the_jobs_of_a_running_cancellation(conn
 
 async def test_slow_comparison_is_reported_and_spares_the_preview(conn, runner, monkeypatch):
     await add_jobs(conn, 2)
-    other = await stalled(conn, runner, *MOVE, state="running")
+    other = await stalled(conn, runner, *LIMIT, state="running")
+    await control.pause(conn, other["id"])
     rows_of = run.rows_of
 
     async def slow(own, statement, params=None):
@@ -163,7 +145,7 @@ async def test_slow_comparison_is_reported_and_spares_the_preview(conn, runner, 
 
     monkeypatch.setattr(overlaps, "COMPARISON_MAX_S", 0.05)
     monkeypatch.setattr(run, "rows_of", slow)
-    summary = await preview(conn, *CANCEL)
+    summary = await preview(conn, *LIMIT)
     assert summary["total_matched"] == 2
     assert "couldn't check" in naming(other, summary)[0]
 
@@ -171,23 +153,16 @@ async def test_slow_comparison_is_reported_and_spares_the_preview(conn, runner, 
 async def test_preview_names_a_limited_number_of_operations(conn):
     await add_jobs(conn, 1)
     others = [await submit(conn, *MOVE) for _ in range(overlaps.NAMED_MAX_OPERATIONS + 1)]
-    summary = await preview(conn, *CANCEL)
+    summary = await preview(conn, "cancel", QUEUE, {})
     assert sum(len(naming(other, summary)) for other in others) == overlaps.NAMED_MAX_OPERATIONS
     assert overlaps.MORE in summary["warnings"]
-
-
-async def test_cancellation_says_that_its_failed_jobs_can_still_be_retried(conn):
-    await add_retryable(conn, 1)
-    assert FAILED_CAN_RESTART not in (await preview(conn, *CANCEL))["warnings"]
-    await fail(conn, 1)
-    assert FAILED_CAN_RESTART in (await preview(conn, *CANCEL))["warnings"]
 
 
 async def test_cancellation_says_that_an_earlier_move_takes_its_jobs_away(conn):
     await add_jobs(conn, 1)
     move = await submit(conn, *MOVE)
     (warning,) = naming(move, await preview(conn, "cancel", {"queue": "default"}, {}))
-    assert "hold doesn't cover" in warning
+    assert "taken out of the search" in warning
 
 
 async def test_waiting_retry_is_not_advised_to_pass_a_cancellation(conn, runner):

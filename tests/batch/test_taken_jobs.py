@@ -90,7 +90,8 @@ async def test_program_keeps_its_order_and_is_warned(conn, runner, taking, chang
     cancel = await confirmed(conn, "cancel", search, {}, hold_jobs=True)
     (submitted,) = naming(other, cancel)
     assert await awaited_by(conn, runner, cancel) == str(other["id"])
-    for text in (previewed, submitted, (await now(conn, cancel))["waits_for"]["warning"]):
+    assert previewed.startswith("Some of these jobs are being taken")
+    for text in (submitted, (await now(conn, cancel))["waits_for"]["warning"]):
         assert text.startswith("A hold doesn't cover")
         assert "first" in text
     await finish(conn, runner, other)
@@ -128,18 +129,21 @@ async def test_change_is_warned_that_it_takes_jobs_from_a_paused_hold(conn, chan
     assert warning.startswith("This can take jobs out of the hold")
 
 
-async def test_cancellation_names_the_jobs_that_have_already_been_taken(conn, runner, follow):
+async def test_cancellation_names_the_jobs_that_have_already_been_taken(conn, runner, follow, awa):
     await add_jobs(conn, 30)
     move = await submit(conn, *MOVE, max_rows_per_second=10)
     while not (await now(conn, move))["processed"]:
         await runner.step()
     taken = (await now(conn, move))["processed"]
-    _, warning = naming(move, await preview(conn, "cancel", QUEUE, {}))
+    warning = naming(move, await preview(conn, "cancel", QUEUE, {}))[-1]
     assert f"already changed {taken} job" in warning
+    cancel = await confirmed(conn, "cancel", QUEUE, {}, priority=1)
     await control.cancel(conn, move["id"])
     await run_to_end(runner)
+    report = (await asyncio.to_thread(awa, "bulk", "show", str(cancel["id"]))).out
     moved = await value(conn, "SELECT ARRAY(SELECT id FROM awa.jobs WHERE queue = 'slow')")
-    await follow(warning, source="batch/advice/overlap_words.py", changes=moved, runner=runner)
+    source = "batch/records/taken.py"
+    await follow(report, "To cancel them too", source=source, changes=moved, runner=runner)
 
 
 async def test_overtaken_move_continues_when_the_hold_is_stopped(conn, runner, taking):
@@ -395,12 +399,13 @@ async def test_priority_of_the_command_is_a_choice(conn, taking, command, answer
     answering("y")
     first = "bulk cancel queue:default --operation-priority 1"
     for words in (f"{first} --preview", first):
-        assert "goes ahead of" in await command(words)
+        assert "being taken" not in await command(words)
+    assert (await newest(conn))["op_kind"] == "cancel"
 
 
 async def test_long_warning_is_wrapped_above_its_command(taking, awa):
     move, _ = await taking()
-    result = await asyncio.to_thread(awa, "bulk", "cancel", "queue:default", "--yes")
+    result = await asyncio.to_thread(awa, "bulk", "erase", "queue:default", "--preview")
     assert f"    awa bulk pause {move['id'].hex[:8]}" in result.out.splitlines()
 
 

@@ -5,7 +5,6 @@ from functools import partial
 
 import pytest
 
-from awa.batch.advice import running_jobs
 from awa.batch.counting import left_out
 from awa.batch.gates import approval
 from awa.batch.kinds.cancel import Cancel
@@ -132,7 +131,6 @@ def nothing_is_quick(monkeypatch):
 async def test_preview_always_counts_running_jobs_and_names_the_uncounted_states(conn):
     seen = await preview(conn, "cancel", {"kind": "work"}, {})
     assert (seen["total_matched"], seen["ineligible"]) == (4, {"running": 3})
-    assert running_jobs.MISSES_RUNNING in seen["warnings"]
     running, uncounted = (note.text for note in outline(seen).left_out)
     assert "3 running" in running
     assert uncounted.startswith("Not counted: any cancelled, completed or failed jobs")

@@ -32,7 +32,7 @@ async def test_jobs_are_matched_or_counted(conn, runner, world, kind, where):
     seen = await preview(conn, kind, where, {})
     done = await operate(conn, runner, kind, {}, where)
     assert (seen["total_matched"], seen["unchecked"]) == (done["processed"], done["unchecked"])
-    assert (done["processed"], done["unchecked"]) == (3, 2)
+    assert (done["processed"], done["unchecked"]) == ((4, 1) if kind == "erase" else (3, 2))
     assert wording.left_out(done)[0] in seen["warnings"]
     assert await value(conn, "SELECT count(*) FROM awa.unchecked_jobs") == 0
 
@@ -48,12 +48,13 @@ async def test_huge_numbers_and_values_of_another_type_are_counted(conn, world):
 
 @pytest.mark.parametrize(
     ("action", "spec", "outcome"),
-    [("hold", {}, "so the rule holds it"), ("limit", {"max_running": 1}, "and leaves it out")],
+    [("hold", {}, "are held"), ("limit", {"max_running": 1}, "of 1 job, and leaves it out")],
 )
 async def test_preview_of_a_rule_says_what_becomes_of_them(conn, world, action, spec, outcome):
     await world.enqueue(args_json=UNREADABLE[0])
     seen = await rules.preview(as_databases(conn), action, spec, FILTERS[0])
-    assert f"can't evaluate the arguments of 1 job, {outcome}." in " ".join(seen["warnings"])
+    text = " ".join(seen["warnings"])
+    assert (outcome in text, "leaves it out" in text) == (True, action == "limit")
 
 
 async def test_submission_mentions_large_arguments_only_if_no_preview_counted_them(client, world):

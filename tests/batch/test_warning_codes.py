@@ -1,5 +1,6 @@
 """Awa recognizes a warning by its code, and the user's code gets plain strings."""
 
+import asyncio
 import copy
 import pickle
 from uuid import uuid4
@@ -8,11 +9,11 @@ import pytest
 
 from awa import Fleet
 from awa.batch.continuing.continuation import preview_continuation
-from awa.batch.previewing.outline import outline
 from awa.batch.previewing.preview import preview
 from awa.batch.undoing.undo import preview_undo
+from awa.core.command import Command
 from awa.core.query.advising import remarks
-from awa.core.warning_codes import Code, Coded, Mention, code_of, reworded
+from awa.core.warning_codes import Code, Coded, Mention, code_of
 from tests.batch.kinds.states import fail
 from tests.batch.kit import WORK, add_jobs, operate
 
@@ -33,17 +34,24 @@ def types_of_warnings(result):
         copy.deepcopy,
     ],
 )
-def test_warning_keeps_its_code_and_operation(change):
-    warning = Coded(Code.OVERLAP, "To see it: awa bulk list", (Mention(uuid4(), "the move"),))
+def test_warning_keeps_its_fields(change):
+    warning = Coded(
+        Code.OVERLAP, "To see it:", (Mention(uuid4(), "the move"),), Command.of("bulk", "list"), 3
+    )
     changed = change(warning)
-    assert (changed.code, changed.mentions) == (warning.code, warning.mentions)
+    assert changed.endswith("To see it: awa bulk list")
+    for name in ("code", "mentions", "command", "jobs"):
+        assert getattr(changed, name) == getattr(warning, name)
 
 
-async def test_every_warning_of_a_preview_has_a_code(conn, client, runner):
+async def test_every_warning_of_a_preview_has_a_code_and_the_worst_comes_first(
+    conn, client, runner
+):
     await fail(conn, 1)
     await add_jobs(conn, 3)
     await client.pause_queue("default")
     move = (await operate(conn, runner, "move_queue", SLOW, WORK, max_jobs=1))["id"]
+    await client.pause_queue("slow")
     await client.submit_batch_operation("set_priority", {"priority": 1}, WORK)
     previews = [
         await preview(conn, "cancel", BY_ARGUMENT, {}),
@@ -55,16 +63,37 @@ async def test_every_warning_of_a_preview_has_a_code(conn, client, runner):
     ]
     for summary in previews:
         assert summary["warnings"]
-        assert [text for text in summary["warnings"] if code_of(text) is None] == []
+        codes = [code_of(text) for text in summary["warnings"]]
+        assert None not in codes
+        assert codes == sorted(codes)
 
 
-async def test_outline_places_a_warning_whatever_its_wording(conn):
-    await add_jobs(conn, 1)
-    summary = await preview(conn, "discard", WORK, {})
-    summary["warnings"] = [reworded(text, code_of(text).name) for text in summary["warnings"]]
-    shown = outline(summary)
-    assert [note.text for note in shown.left_out] == ["ONLY_OTHER_STATES"]
-    assert Code.ONLY_OTHER_STATES not in [note.code for note in shown.warnings]
+async def test_every_interface_puts_the_lifted_pause_first(conn, client, api, console, awa):
+    await add_jobs(conn, 2)
+    await client.pause_queue("default")
+    search, words = {"kinds": ["work", "wrok"]}, "kind:work,wrok"
+    body = {"op_kind": "move_queue", "filter": search, "spec": SLOW}
+    form = {"q": words, "op_kind": "move_queue", "move_queue.queue": "slow", "check": "1"}
+    printed = await asyncio.to_thread(awa, "bulk", "move", words, "--to", "slow", "--preview")
+    for text in (
+        str((await client.preview_batch_operation("move_queue", SLOW, search))["warnings"]),
+        str((await api.post("/api/batch-ops/preview", json=body)).json()["warnings"]),
+        (await console.get("/operations/new", **form)).one(id="warnings").text,
+        printed.out,
+    ):
+        places = [text.index(part) for part in ("paused queue", "has the kind", "does not exist")]
+        assert places == sorted(places)
+
+
+async def test_fleet_limits_a_command_to_the_database_of_its_warning(two):
+    async with Fleet(two.urls) as fleet:
+        await fleet["eu"].insert({}, kind="work")
+        await fleet["eu"].set_cron_job("daily", "@daily", {}, kind="work")
+        seen = await preview(fleet._databases, "set_kind", WORK, {"kind": "new"})
+    (warning,) = seen["warnings"]
+    assert warning.sentence.startswith("eu: ")
+    assert str(warning.command).startswith("awa --database eu cron change")
+    assert seen["databases"]["eu"]["warnings"][0].command == warning.command
 
 
 async def test_client_returns_warnings_as_plain_strings(conn, client, runner):

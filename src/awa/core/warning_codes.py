@@ -1,63 +1,54 @@
-"""The codes of warnings, by which Awa drops, replaces or moves one, whatever its wording.
+"""Warnings as records, which Awa orders, places and completes without reading their text.
 
-A `Coded` warning is a string, so it passes through results, JSON and templates unchanged. The
-client's methods return plain strings.
+A preview warns only if the operator may lose, repeat or miss work, or lift a limit. A `Coded`
+warning is also a string, so it passes through results, JSON and templates unchanged. The client's
+methods return plain strings.
 """
 
 from collections.abc import Iterable, Mapping
-from enum import Enum, auto
+from enum import IntEnum, auto
 from typing import Any, NamedTuple, Self, TypeVar, cast
 from uuid import UUID
+
+from awa.core.command import Command
 
 R = TypeVar("R", bound=Mapping[str, Any])
 
 
-class Code(Enum):
-    """The subject of a preview's warning."""
+class Code(IntEnum):
+    """The subject of a preview's warning. The worst comes first."""
 
-    # The search
-    SEARCH = auto()
-    LARGE_ARGS = auto()
-    EMPTY_ARGS = auto()
-    UNCHECKED_JOBS = auto()
-    UNCHECKED_JOBS_HELD = auto()
-    NEAR_MISSES = auto()
-    LIST = auto()
-    UNMATCHED_VALUES = auto()
-    UNLISTED_DATABASE = auto()
-
-    # The jobs that are left out
-    ONLY_OTHER_STATES = auto()
-    INELIGIBLE_JOBS = auto()
-    UNCOUNTED_STATES = auto()
-    MISSES_RUNNING = auto()
-    RUNNING_STAY = auto()
-    ALREADY_CANCELLED = auto()
-    LIMIT = auto()
-    LATER_ARRIVALS = auto()
-
-    # The effects of the change
-    EFFECT_OF_KIND = auto()
-    ROUTINE = auto()  # true of almost every such operation, and no reason to hesitate
-    HANDLERS_GO_ON = auto()
+    # The change loses or repeats work, or lifts a limit.
     CONSEQUENCE = auto()
+    EMPTY_ARGS = auto()
+    LIFTED_SETTING = auto()
     RELATIVES = auto()
     SEVERAL_TICKS = auto()
-    LIFTED_SETTING = auto()
-    TARGET_QUEUE = auto()
-
-    # When the operation runs
+    FINDING = auto()  # what the kind has found out about these jobs
+    CONTINUATION = auto()
     OVERLAP = auto()
-    JOBS_TAKEN = auto()
-    TURN_TO_CHOOSE = auto()
-    HOLD_DECIDES_TURN = auto()
-    FREEZE = auto()
-    APPROVAL = auto()
 
-    # Undos and continuations
+    # It misses jobs.
+    TURN_TO_CHOOSE = auto()
+    JOBS_TAKEN = auto()
+    UNLISTED_DATABASE = auto()
+    SEARCH = auto()
+    UNCHECKED_JOBS = auto()
+    LARGE_ARGS = auto()
+    UNMATCHED_VALUES = auto()
+    LIST = auto()
+    NEAR_MISSES = auto()
+    LATER_ARRIVALS = auto()
     OTHER_STEPS = auto()
     NOT_MOVED_BACK = auto()
-    CONTINUATION = auto()
+    TARGET_QUEUE = auto()
+
+    # It is true of the kind, whichever jobs are selected.
+    EFFECT_OF_KIND = auto()
+
+    # No hazard, such as a required approval. The outline shows it apart from the warnings.
+    REMARK = auto()
+    ROUTINE = REMARK
 
 
 class Mention(NamedTuple):
@@ -68,20 +59,40 @@ class Mention(NamedTuple):
 
 
 class Coded(str):
-    """The text of a warning, with its code and the operations that it names."""
+    """A warning. As a string, it is its `sentence` followed by its `command`."""
 
-    __slots__ = ("code", "mentions")
+    __slots__ = ("code", "command", "jobs", "mentions", "sentence")
     code: Code
+    sentence: str
+    """What may happen. It ends with a colon if a command follows."""
     mentions: tuple[Mention, ...]
+    """The operations that the sentence names."""
+    command: Command | None
+    jobs: int | None
+    """How many jobs it is about, if they were counted."""
 
-    def __new__(cls, code: Code, text: str, mentions: tuple[Mention, ...] = ()) -> Self:
-        warning = super().__new__(cls, text)
+    def __new__(
+        cls,
+        code: Code,
+        sentence: str,
+        mentions: tuple[Mention, ...] = (),
+        command: Command | None = None,
+        jobs: int | None = None,
+    ) -> Self:
+        warning = super().__new__(cls, f"{sentence} {command}" if command else sentence)
         warning.code = code
+        warning.sentence = str(sentence)
         warning.mentions = mentions
+        warning.command = command
+        warning.jobs = jobs
         return warning
 
-    def __reduce__(self) -> tuple[type[Self], tuple[Code, str, tuple[Mention, ...]]]:
-        return type(self), (self.code, str(self), self.mentions)
+    def __reduce__(self) -> tuple[type[Self], tuple[Any, ...]]:
+        return type(self), (self.code, self.sentence, self.mentions, self.command, self.jobs)
+
+    def with_command(self, command: Command) -> Self:
+        """Return the warning with another command."""
+        return type(self)(self.code, self.sentence, self.mentions, command, self.jobs)
 
 
 def code_of(warning: str) -> Code | None:
@@ -102,6 +113,25 @@ def coded(code: Code, warnings: Iterable[str]) -> list[str]:
 def reworded(warning: str, text: str) -> str:
     """Return another text for a warning, with the same code."""
     return Coded(warning.code, text, warning.mentions) if isinstance(warning, Coded) else text
+
+
+def labelled(label: str, warning: str) -> str:
+    """Return a warning that begins with a label, such as the name of its database."""
+    if not isinstance(warning, Coded):
+        return label + warning
+    sentence = label + warning.sentence
+    return Coded(warning.code, sentence, warning.mentions, warning.command, warning.jobs)
+
+
+def worst_first(warnings: Iterable[str]) -> list[str]:
+    """Return warnings in the order of their codes, and then with the most jobs first."""
+
+    def rank(warning: str) -> tuple[Code, int]:
+        if isinstance(warning, Coded):
+            return warning.code, -(warning.jobs or 0)
+        return Code.EFFECT_OF_KIND, 0
+
+    return sorted(warnings, key=rank)
 
 
 def having(warnings: Iterable[str], *codes: Code) -> list[str]:

@@ -230,15 +230,6 @@ def offers_command(text: str) -> bool:
     return _OFFERED.search(text) is not None
 
 
-def split_command(text: str) -> tuple[str, str]:
-    """Return a sentence up to its colon, and the command that it offers. That may be empty."""
-    offered = _OFFERED.search(text)
-    if offered is None:
-        return text, ""
-    start = offered.end() - len("awa ")
-    return text[:start].rstrip(), text[start:]
-
-
 def mentions_command(text: str) -> bool:
     """Return whether a text has a command anywhere, even in quotation marks."""
     return re.search(_PROGRAM, text) is not None

@@ -25,9 +25,7 @@ ARGS = {"n": 1, "note": "a"}
 
 async def findings(conn, where, spec):
     seen = await preview(conn, "set_kind", where, spec)
-    always, *others = seen["warnings"][len(seen["consequences"]) :]
-    assert "keep their queue" in always
-    return others
+    return seen["warnings"][len(seen["consequences"]) :]
 
 
 async def describe(conn, kind, unique_opts):
@@ -52,8 +50,7 @@ async def test_only_the_kind_changes_and_the_undo_restores_it(conn, runner):
     assert (await read.items_page(conn, done["id"]))[0][0]["before"] == WORK
     seen = await preview_undo(conn, done["id"])
     assert (seen["total_matched"], seen["sample"][0]["before"]) == (6, WORK)
-    (warning,) = seen["warnings"]
-    assert warning.startswith("The jobs keep their queue")
+    assert seen["warnings"] == []
     back = await undone(conn, runner, done)
     assert await pictures(conn) == before
     assert await value(conn, "SELECT kind FROM awa.dlq_entries") == "work"

@@ -1,24 +1,24 @@
-"""Warn in a preview that the operation would wait for an approval."""
+"""Say in a preview that the operation would wait for an approval."""
 
 from awa.batch.advice.part import Part
 from awa.batch.gates import approval
 from awa.batch.rows import Preview
 from awa.core.fleet.gather import Gathered, as_databases
 from awa.core.units.formatting import quantity
-from awa.core.warning_codes import Code, Coded
+from awa.core.warning_codes import Code, Coded, worst_first
 from awa.toolkit.fleet import Target
 
 
 async def with_approval(
     target: Target, summary: Preview, parts: Gathered[Part], *, with_policy: bool
 ) -> Preview:
-    """Return a preview with a warning if the operation would wait for an approval.
+    """Return a preview with its warnings in order, and a remark if it needs an approval.
 
     It gives one reason: the policy's for the whole operation, or else the first part's.
     """
     why = await policy_reason(target, summary) if with_policy else None
     why = why or next(filter(None, (part.counted.why for part in parts.results.values())), None)
-    return summary | {"warnings": summary["warnings"] + warnings(why)}
+    return summary | {"warnings": worst_first(summary["warnings"] + remarks(why))}
 
 
 async def policy_reason(target: Target, summary: Preview) -> str | None:
@@ -38,8 +38,8 @@ async def policy_reason(target: Target, summary: Preview) -> str | None:
     return why
 
 
-def warnings(why: str | None) -> list[str]:
-    """Return the warning that gives this reason for an approval, if there is one."""
+def remarks(why: str | None) -> list[str]:
+    """Return the remark that gives this reason for an approval, if there is one."""
     if not why:
         return []
-    return [Coded(Code.APPROVAL, f"Somebody else must approve this operation, because {why}.")]
+    return [Coded(Code.REMARK, f"Somebody else must approve this operation, because {why}.")]

@@ -9,7 +9,7 @@ from awa.batch.kinds.effects import Effect
 from awa.batch.rows import Consequence, Preview
 from awa.batch.selecting.consequence_counts import Counted
 from awa.core.units.formatting import quantity
-from awa.core.warning_codes import Code, coded
+from awa.core.warning_codes import Code, Coded
 
 
 def added_to(preview: Preview, change: Change, counted: Iterable[Counted]) -> Preview:
@@ -73,7 +73,7 @@ def text(counted: Counted) -> str:
 
 def as_warnings(consequences: Iterable[Consequence]) -> list[str]:
     """Return consequences with their search terms, for programs that read only the warnings."""
-    return coded(Code.CONSEQUENCE, map(_with_term, consequences))
+    return [Coded(Code.CONSEQUENCE, _with_term(tied), jobs=tied["jobs"]) for tied in consequences]
 
 
 def _with_term(consequence: Consequence) -> str:

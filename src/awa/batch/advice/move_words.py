@@ -6,7 +6,7 @@ from typing import Final
 from awa.batch.rows import Move
 from awa.core.query.advising import remarks
 from awa.core.units.formatting import quantity
-from awa.core.warning_codes import Code, coded
+from awa.core.warning_codes import Code, Coded, coded
 
 WARNINGS_MAX_COUNT: Final = 10
 _LIFTED: Final = {
@@ -33,7 +33,8 @@ def _lifted(move: Move) -> Iterator[str]:
     for difference in move["differences"]:
         if difference["is_lifted"]:
             warning = _LIFTED[difference["setting"]]
-            yield where + warning.format_map({**move, **difference, "jobs": jobs})
+            sentence = where + warning.format_map({**move, **difference, "jobs": jobs})
+            yield Coded(Code.LIFTED_SETTING, sentence, jobs=move["jobs"])
 
 
 def sentences(moves: Sequence[Move]) -> list[str]:

@@ -8,6 +8,7 @@ from awa.batch.selecting.candidates import count_of, matching
 from awa.core.db.run import Connection
 from awa.core.query.filter import JobFilter
 from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, Coded
 
 
 async def warnings(conn: Connection, spec: Kind, job_filter: JobFilter, max_ms: int) -> list[str]:
@@ -25,4 +26,4 @@ async def warnings(conn: Connection, spec: Kind, job_filter: JobFilter, max_ms: 
         f"{job_filter.awaits} now.{awaited} Some may not have reached that wait yet. To include "
         "them, replace the term with is:workflow."
     )
-    return [text] if count else []
+    return [Coded(Code.NEAR_MISSES, text, jobs=count)] if count else []

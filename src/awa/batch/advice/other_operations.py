@@ -17,7 +17,9 @@ from awa.core.warning_codes import Code, Coded, Mention
 COMPARED_MAX_OPERATIONS: Final = 50
 NAMED_MAX_OPERATIONS: Final = 5
 MORE: Final = Coded(
-    Code.OVERLAP, "Further operations may change the same jobs. To see them, run: awa bulk list"
+    Code.OVERLAP,
+    "Further operations may change the same jobs. To see them, run:",
+    command=Command.of("bulk", "list"),
 )
 
 
@@ -65,13 +67,10 @@ class OtherOperation:
         """Its ID and its name, for a link."""
         return Mention(self.operation.id, self.name)
 
-    def command(self, verb: str) -> Command:
-        """Return a command that takes its ID."""
-        return Command.of("bulk", verb, short(self.operation.id))
-
-    def warning(self, code: Code, text: str) -> Coded:
-        """Return a warning about it."""
-        return Coded(code, text, (self.mention,))
+    def warning(self, code: Code, sentence: str, verb: str | None = None) -> Coded:
+        """Return a warning about it. `verb` names the command that follows the sentence."""
+        command = Command.of("bulk", verb, short(self.operation.id)) if verb else None
+        return Coded(code, sentence, (self.mention,), command)
 
 
 async def read(conn: Connection) -> list[Row]:

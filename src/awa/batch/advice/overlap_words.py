@@ -1,10 +1,11 @@
-"""Say what follows if another operation has yet to change some of a preview's jobs.
+"""Say what can go wrong if another operation has yet to change some of a preview's jobs.
 
 The prediction follows `running/order.py` and `sql/later_decisions.sql`. Each warning begins with
 the consequence, and ends with the way to avoid it.
 """
 
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import NamedTuple
 
 from awa.batch.advice.other_operations import OtherOperation
@@ -14,8 +15,6 @@ from awa.batch.kinds.effects import Effect
 from awa.batch.records.short_ids import short
 from awa.batch.selecting.footprint import Footprint
 from awa.core.checks import PRIORITY_FIRST
-from awa.core.query.filter import JobFilter
-from awa.core.query.searching.filter_arguments import bulk_command
 from awa.core.states import JobState
 from awa.core.units.formatting import quantity
 from awa.core.warning_codes import Code, Mention
@@ -32,7 +31,7 @@ class Rival(NamedTuple):
     @property
     def code(self) -> Code:
         """The code of the warning about it."""
-        return Code.HOLD_DECIDES_TURN if self.yields_to_hold else Code.TURN_TO_CHOOSE
+        return Code.TURN_TO_CHOOSE
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,15 +73,6 @@ class Overlap:
         return isinstance(self.spec, Cancel) and has_begun and can_take
 
     @property
-    def is_overwritten(self) -> bool:
-        """True if the other operation replaces a value that this one has set before it."""
-        other = self.other
-        only_moves = KINDS.get(other.operation.op_kind, Kind).effect == Effect.MOVES
-        is_undo = other.operation.undo_of is not None
-        skips_changed = is_undo or (only_moves and not other.is_scheduled)
-        return self.own.sets_same_column(other.footprint) and not skips_changed
-
-    @property
     def rival(self) -> Rival | None:
         """The other operation, if the operator can choose which of the two gets the jobs."""
         if not self._has_two_readings:
@@ -91,62 +81,58 @@ class Overlap:
 
     def about_taken_jobs(self) -> str:
         """Return the warning about the jobs that the other operation takes out of the search."""
-        other = self.other
-        if self.goes_first:
-            text = (
-                f"This also cancels the jobs that {other.name} is to take out of the search. To "
-                f"let it take them, submit with priority {other.operation.priority} "
-                "(--operation-priority)"
-            )
-            text += " and without a hold." if self._goes_first_with_hold else "."
-        elif self._goes_first_with_hold:
-            text = (
-                f"Without a hold, this waits for {other.name}, and skips the jobs that leave the "
-                f"search. To go first, hold the jobs, or pause it: {other.command('pause')}"
-            )
-        else:
-            text = f"{self._not_covered()} To go first, "
-            if other.operation.priority > PRIORITY_FIRST:
-                text += f"submit with priority {PRIORITY_FIRST} (--operation-priority), or "
-            text += f"pause it: {other.command('pause')}"
-        return other.warning(self.rival.code if self.rival else Code.JOBS_TAKEN, text)
+        if self.rival is None:
+            return self.about_uncovered_jobs()
+        text = f"Some of these jobs are being taken out of the search by {self.other.name}."
+        return self.other.warning(self.rival.code, text)
 
-    def about_jobs_taken_earlier(self, taken: JobFilter | None) -> str:
-        """Warn that a cancellation misses the jobs that the other operation has taken so far.
+    def about_uncovered_jobs(self) -> str:
+        """Return that warning for a change that doesn't go first, and has no turn to choose."""
+        text = f"A hold doesn't cover the jobs that {self.other.name} takes out of the search. "
+        if self.waits:
+            text += "This waits for it. "
+        return self.other.warning(Code.JOBS_TAKEN, f"{text}To go first, pause it:", "pause")
 
-        `taken` selects these jobs, if any search does.
-        """
+    def about_jobs_taken_earlier(self) -> str:
+        """Warn that a cancellation misses the jobs that the other operation has taken so far."""
         text = (
             f"Even if it goes first, this misses the jobs that {self.other.name} has taken by "
-            f"then: it has already changed {quantity(self.other.operation.processed)}. "
+            f"then: it has already changed {quantity(self.other.operation.processed)}. The report "
+            "of this cancellation will say how to cancel them too."
         )
-        if taken is None:
-            text += "The report of this cancellation will say how to cancel them too."
-        else:
-            command = bulk_command("cancel", taken.to_json())
-            if JobState.RUNNING in self.spec.states:
-                command = command.plus("--running")
-            text += f"To cancel them too, run afterwards: {command}"
         return self.other.warning(Code.JOBS_TAKEN, text)
 
-    def after_submission(self) -> str:
-        """Return that warning for a change that has been submitted, and doesn't go first."""
-        text = f"{self._not_covered()} To go first, pause it: {self.other.command('pause')}"
-        return self.other.warning(Code.JOBS_TAKEN, text)
-
-    def about_shared_jobs(self) -> str:
-        """Return the warning about jobs that both select."""
+    def about_shared_jobs(self) -> str | None:
+        """Return the warning about jobs that both select, unless both changes reach them."""
+        other = self.other
+        warning = partial(other.warning, Code.OVERLAP)
         if self._frees_held_jobs:
-            text = self._freeing()
-        elif self.other.footprint.stops_jobs and not self.own.stops_jobs:
-            text = self._with_stop()
-        elif self.waits:
-            text = self._waiting()
-        elif self.own.stops_jobs:
-            text = self._stopping_first()
-        else:
-            text = self._changing_first()
-        return self.other.warning(Code.OVERLAP, text)
+            return warning(
+                f"This can take jobs out of the hold of {other.name}. They can then start, and "
+                "that operation skips them. To prevent that, let it finish before you submit this:",
+                "resume" if other.is_paused else "watch",
+            )
+        if other.footprint.stops_jobs and not self.own.stops_jobs:
+            if not (self.waits and self.own.restarts_cancelled):
+                return None
+            return warning(
+                f"This waits for {other.name}, and can then restart the jobs that it cancels. "
+                f"To leave them out, add -operation:{short(other.operation.id)} to the search."
+            )
+        if self.waits:
+            if other.footprint.stops_jobs or not other.footprint.can_remove(self.own):
+                return None
+            return warning(
+                f"This waits for {other.name}, and then skips any jobs that no longer match its "
+                "search. To go first, pause the other one:",
+                "pause",
+            )
+        if self._is_reversed:
+            text = f"This change can be overwritten by {other.name}. To prevent that, stop it:"
+            return warning(text, "stop")
+        if not self.own.stops_jobs and self.own.can_disturb(other.footprint):
+            return warning(f"This goes ahead of {other.name}, which may then skip these jobs.")
+        return None
 
     def about_left_out_jobs(self) -> str:
         """Return the warning about ended jobs that match a cancellation's search.
@@ -155,17 +141,17 @@ class Overlap:
         """
         text = (
             f"This leaves out failed and cancelled jobs, and {self.other.name} will restart some "
-            f"of them. To prevent that, first stop it: {self.other.command('stop')}"
+            "of them. To prevent that, first stop it:"
         )
-        return self.other.warning(Code.OVERLAP, text)
+        return self.other.warning(Code.OVERLAP, text, "stop")
 
     def about_timeout(self) -> str:
         """Return the warning about an operation whose jobs weren't compared in time."""
         text = (
             f"Awa couldn't check in time whether {self.other.name} changes the same jobs. To see "
-            f"its search, run: {self.other.command('show')}"
+            "its search, run:"
         )
-        return self.other.warning(Code.OVERLAP, text)
+        return self.other.warning(Code.OVERLAP, text, "show")
 
     def about_hidden_search(self) -> str:
         """Return the warning about an operation whose jobs the reader may not compare."""
@@ -175,75 +161,17 @@ class Overlap:
         )
         return self.other.warning(Code.OVERLAP, text)
 
-    def _not_covered(self) -> str:
-        text = f"A hold doesn't cover the jobs that {self.other.name} takes out of the search."
-        return f"{text} This waits for it." if self.waits else text
-
-    def _freeing(self) -> str:
+    @property
+    def _is_reversed(self) -> bool:
+        """True if the other operation runs later, and replaces what this one has done."""
         other = self.other
-        return (
-            f"This can take jobs out of the hold of {other.name}. They can then start, and that "
-            "operation skips them. To prevent that, let it finish before you submit this: "
-            f"{other.command('resume' if other.is_paused else 'watch')}"
-        )
-
-    def _with_stop(self) -> str:
-        """Advise against starting the jobs that the other operation is to stop."""
-        other = self.other
-        if self.waits and self.own.restarts_cancelled:
-            return (
-                f"This waits for {other.name}, and can then restart the jobs that it cancels. "
-                f"To leave them out, add -operation:{short(other.operation.id)} to the search."
-            )
-        if self.waits:
-            return (
-                f"This waits for {other.name}, which stops some of these jobs. To follow it, run: "
-                f"{other.command('watch')}"
-            )
-        if not self.own.must_follow(other.footprint):
-            return f"Some of these jobs will still be stopped by {other.name}."
-        return (
-            f"Some jobs can start before {other.name} stops them. To prevent that, let it finish "
-            f"first: {other.command('resume' if other.is_paused else 'watch')}"
-        )
-
-    def _waiting(self) -> str:
-        other = self.other
-        text = f"This waits for {other.name}"
-        if other.footprint.can_remove(self.own):
-            text += ", and then skips any jobs that no longer match its search"
-        if self.own.prevents_runs:
-            text += ". The jobs can start meanwhile unless you hold them"
-        if self.is_overwritten:
-            return (
-                f"{text}. Going first wouldn't help, because the change can be overwritten. To "
-                f"avoid both, stop the other one: {other.command('stop')}"
-            )
-        return f"{text}. To go first, pause the other one: {other.command('pause')}"
-
-    def _stopping_first(self) -> str:
-        other = self.other
-        if other.operation.undo_of is not None or not other.footprint.yields_to_cancel:
-            return f"This goes ahead of {other.name}, which then skips the stopped jobs."
-        if other.is_scheduled and not other.is_previewed and other.footprint.restarts_cancelled:
-            return self._overwritten()
-        text = f"This goes ahead of {other.name}, which then skips the cancelled jobs."
-        if not other.is_under_way:
-            return text
-        return f"{text} To keep it from starting any meanwhile, pause it: {other.command('pause')}"
-
-    def _changing_first(self) -> str:
-        if self.is_overwritten:
-            return self._overwritten()
-        if self.own.can_disturb(self.other.footprint):
-            return f"This goes ahead of {self.other.name}, which may then skip these jobs."
-        return f"Some of these jobs will also be changed by {self.other.name}."
-
-    def _overwritten(self) -> str:
-        return (
-            f"This change can be overwritten by {self.other.name}. To prevent that, stop it: "
-            f"{self.other.command('stop')}"
-        )
+        is_undo = other.operation.undo_of is not None
+        if self.own.stops_jobs:
+            selects_later = other.is_scheduled and not other.is_previewed and not is_undo
+            return selects_later and other.footprint.restarts_cancelled
+        only_moves = KINDS.get(other.operation.op_kind, Kind).effect == Effect.MOVES
+        skips_changed = is_undo or (only_moves and not other.is_scheduled)
+        return self.own.sets_same_column(other.footprint) and not skips_changed
 
     @property
     def _frees_held_jobs(self) -> bool:

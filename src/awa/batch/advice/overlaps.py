@@ -20,9 +20,6 @@ from awa.batch.advice.shared_jobs import SharedJobs, has_hidden_search
 from awa.batch.consequences.change import Change
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.kinds.undo import Undo
-from awa.batch.records import taken
-from awa.batch.records.short_ids import short
-from awa.batch.selecting import suggestions
 from awa.batch.selecting.candidates import Candidates, matching
 from awa.batch.selecting.footprint import Footprint
 from awa.batch.selecting.plan import ParsedOperation
@@ -31,7 +28,6 @@ from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import TooSlow
 from awa.core.query.filter import JobFilter
-from awa.core.query.redaction.stored_filters import has_hidden_values
 
 COMPARISON_MAX_S: Final = 5.0
 
@@ -39,7 +35,7 @@ COMPARISON_MAX_S: Final = 5.0
 async def compare(
     conn: Connection, change: Change, jobs: Candidates, priority: int
 ) -> tuple[list[Rival], list[str]]:
-    """Return the rivals of a change of these jobs, and a warning for each operation that overlaps.
+    """Return the rivals of a change of these jobs, and the warnings about other operations.
 
     `priority` is the priority with which the change would be submitted.
     """
@@ -78,26 +74,6 @@ async def _own_footprint(conn: Connection, change: Change) -> Footprint:
     return replace(Footprint.of(parsed), is_confirmed=True)
 
 
-async def _search_for_taken(
-    conn: Connection, overlap: Overlap, search: JobFilter, selected: SharedJobs
-) -> JobFilter | None:
-    """Return the search for the jobs that the other operation takes, unless it finds others too."""
-    other = overlap.other.operation
-    change = overlap.other.footprint
-    if has_hidden_values(search.to_json()):
-        return None
-    # Comparing a hidden search with this one would confirm a guess at its values.
-    if has_hidden_values(other.filter) or not suggestions.is_covered(search, change, [change]):
-        parsed = ParsedOperation(overlap.spec, search)
-        try:
-            async with conn.transaction(force_rollback=True):  # which restores the time limit
-                if not await taken.is_separable(conn, parsed, other, change, await selected.ids()):
-                    return None
-        except TooSlow:
-            return None
-    return suggestions.after(search, [change], operation_id=short(other.id))
-
-
 async def _examine(
     conn: Connection,
     overlap: Overlap,
@@ -111,6 +87,7 @@ async def _examine(
     """
     other = overlap.other.operation
     may_take = search is not None and overlap.may_lose_jobs
+    of_shared = overlap.about_shared_jobs()
     try:
         restarts = (
             left_out is not None
@@ -123,20 +100,15 @@ async def _examine(
             and await selected.are_taken_by(other, search)
         )
         takes = may_take and would_take
-        shares = (
-            restarts or takes or await selected.are_awaited_by(other, with_skipped=overlap.waits)
-        )
+        warning = overlap.about_left_out_jobs() if restarts else None
+        if of_shared and not (restarts or takes):
+            shares = await selected.are_awaited_by(other, with_skipped=overlap.waits)
+            warning = of_shared if shares else None
     except TooSlow:
         return may_take, [] if may_take else [overlap.about_timeout()]
     texts = []
-    if search is not None and would_take and overlap.may_have_lost_jobs:
-        taken_jobs = await _search_for_taken(conn, overlap, search, selected)
-        texts.append(overlap.about_jobs_taken_earlier(taken_jobs))
-    if has_hidden_search(other):
-        if shares and not takes and (restarts or overlap.waits or overlap.is_overwritten):
-            texts.append(overlap.about_hidden_search())
-    elif restarts:
-        texts.append(overlap.about_left_out_jobs())
-    elif shares and not takes:
-        texts.append(overlap.about_shared_jobs())
+    if would_take and overlap.may_have_lost_jobs:
+        texts.append(overlap.about_jobs_taken_earlier())
+    if warning:
+        texts.append(overlap.about_hidden_search() if has_hidden_search(other) else warning)
     return takes, texts

@@ -6,7 +6,6 @@ from typing import NamedTuple
 
 from awa.batch.advice.overlap_words import Rival
 from awa.batch.counting.tally import Tally
-from awa.core.db.run import Row
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,8 +20,6 @@ class Advice:
     """The operations that a cancellation could overtake. Each has a warning in `findings`."""
     of_kind: Sequence[str] = ()
     """The warnings that don't name their database, such as that a change can't be undone."""
-    cancelled_by: Sequence[Row] = ()
-    """For a cancellation, the operations that have already cancelled some matching jobs."""
 
 
 class Part(NamedTuple):

@@ -8,7 +8,7 @@ from awa.batch.selecting.time_limits import rows_if_quick
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.units.formatting import quantity
-from awa.core.warning_codes import Code, Coded, coded
+from awa.core.warning_codes import Code, Coded
 
 _NOUNS: Final = {"workflows": "workflow", "on_cancel": "job", "expired": "descendant"}
 _UNCOUNTED: Final = "The children of the workflows among these jobs could not be counted in time."
@@ -24,8 +24,11 @@ async def warnings(
         return [Coded(Code.RELATIVES, _UNCOUNTED)]
     counts = rows[0]
     words = {name: _in_words(name, number) for name, number in counts.items()}
-    texts = [text.format_map(words) for name, text in sentences.items() if counts[name]]
-    return coded(Code.RELATIVES, texts)
+    return [
+        Coded(Code.RELATIVES, text.format_map(words), jobs=counts[name])
+        for name, text in sentences.items()
+        if counts[name]
+    ]
 
 
 def _in_words(name: str, number: int) -> str:

@@ -53,3 +53,5 @@ SELECT count(c.before) AS restored,
    AND i.job_id = c.workflow_id
  WHERE NOT EXISTS (SELECT FROM awa.repeated_cancellations() again
                     WHERE again.job_id = c.job_id AND again.at > c.finalized_at)
+   AND NOT EXISTS (SELECT FROM awa.repeated_cancellations() again
+                    WHERE again.job_id = i.job_id AND again.at > i.processed_at)

@@ -1,13 +1,11 @@
-"""Warn about the jobs that run or are between attempts, which an operation misses or can't stop."""
+"""Warn about the jobs that a search misses, because they run or are between attempts."""
 
 from functools import partial
 from typing import Final
 
-from awa.batch.consequences.change import Change
 from awa.batch.kinds.base import Kind
 from awa.batch.kinds.cancel import Cancel
-from awa.batch.kinds.effects import Effect
-from awa.batch.selecting.candidates import Candidates, Counts, count_of, matching
+from awa.batch.selecting.candidates import count_of, matching
 from awa.batch.selecting.time_limits import rows_if_quick
 from awa.core.db.run import Connection
 from awa.core.query.filter import JobFilter
@@ -18,40 +16,6 @@ from awa.core.warning_codes import Code, Coded
 THREAD_GOES_ON: Final = (
     "A def task in a thread goes on until it returns or checks job.is_cancelled()."
 )
-_RUNNING_STAY: Final = Coded(
-    Code.RUNNING_STAY,
-    "Some of the matching jobs are running. A job that is running isn't cancelled, and "
-    "keeps retrying if it fails.",
-)
-MISSES_RUNNING: Final = Coded(
-    Code.MISSES_RUNNING, f"{_RUNNING_STAY} To cancel such jobs too, add --running."
-)
-
-
-def warnings(change: Change, jobs: Candidates, ineligible: Counts | None) -> list[str]:
-    """Warn if a cancellation lacks the option `running`, which a continuation can't add."""
-    if not _misses_running(change, ineligible):
-        return []
-    return [MISSES_RUNNING if jobs.among is None else _RUNNING_STAY]
-
-
-def about_handlers(spec: Kind, selected_by_state: Counts) -> list[str]:
-    """Warn if an operation cancels jobs that run now, because that can't interrupt a thread."""
-    if Effect.STOPS not in spec.effect or not selected_by_state.get(JobState.RUNNING):
-        return []
-    text = f"The handlers of the running jobs are asked to stop. {THREAD_GOES_ON}"
-    return [Coded(Code.HANDLERS_GO_ON, text)]
-
-
-def _misses_running(change: Change, ineligible: Counts | None) -> bool:
-    """Return whether the option `running` would catch jobs that run now."""
-    job_filter = change.filter
-    spec = change.spec
-    if job_filter is None or change.is_rule or JobState.RUNNING not in spec.eligible - spec.states:
-        return False
-    if job_filter.state or (job_filter.states and JobState.RUNNING not in job_filter.states):
-        return False
-    return JobState.RUNNING in (ineligible or ())
 
 
 async def between_states(conn: Connection, spec: Kind, job_filter: JobFilter) -> list[str]:
@@ -78,4 +42,4 @@ async def between_states(conn: Connection, spec: Kind, job_filter: JobFilter) ->
     )
     if missed_states & spec.states:
         text += f" To select such jobs too, replace it with {terms}."
-    return [] if count == 0 else [text]
+    return [] if count == 0 else [Coded(Code.NEAR_MISSES, text, jobs=count)]

@@ -10,6 +10,7 @@ from awa.batch.selecting.candidates import matching
 from awa.core.db.run import Connection
 from awa.core.query.filter import JobFilter
 from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, Coded
 
 _FIELDS_OF_THE_END: Final = frozenset({"state", "states", "finalized_at_gte", "finalized_at_lt"})
 
@@ -32,4 +33,4 @@ async def warnings(conn: Connection, spec: Kind, job_filter: JobFilter, max_ms: 
         f"{spec.from_step}. An open workflow continues with the recorded result, and can be rerun "
         f"only after it has ended. {named_jobs.how_to_list([row['id'] for row in rows], total)}"
     )
-    return [text]
+    return [Coded(Code.NEAR_MISSES, text, jobs=total)]

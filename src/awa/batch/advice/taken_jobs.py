@@ -67,7 +67,7 @@ async def from_operation(conn: Connection, operation_id: UUID) -> list[str]:
     def about(other: OtherOperation) -> str | None:
         overlap = Overlap(parsed.spec, own, operation.priority, other)
         goes_first = other.is_paused or (overlap.goes_first and not is_requested)
-        return None if goes_first else overlap.after_submission()
+        return None if goes_first else overlap.about_uncovered_jobs()
 
     not_overtaken = [row for row in ahead if row["id"] not in overtaken]
     try:
@@ -87,9 +87,9 @@ async def _from_restriction(
         verb = "stop" if other.is_paused else "pause"
         text = (
             f"The {restriction} doesn't cover the jobs that {other.name} {takes} out of {place}. "
-            f"To keep {kept}, {verb} it: {other.command(verb)}"
+            f"To keep {kept}, {verb} it:"
         )
-        return other.warning(Code.JOBS_TAKEN, text)
+        return other.warning(Code.JOBS_TAKEN, text, verb)
 
     own = ParsedOperation(_OF_WAITING_JOBS, job_filter)
     return await _warnings(conn, own, await other_operations.read(conn), about)

@@ -3,16 +3,14 @@
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final, cast
-from uuid import UUID
 
 from psycopg import sql
 
-from awa.batch.advice import already_cancelled, consequence_words, move_words
+from awa.batch.advice import consequence_words, move_words
 from awa.batch.consequences.change import Change
 from awa.batch.counting import groups, moves
 from awa.batch.kinds.base import Kind, get
 from awa.batch.kinds.calls import Comparison
-from awa.batch.kinds.cancel import Cancel
 from awa.batch.kinds.edit_args import EditArgs
 from awa.batch.selecting import consequence_counts
 from awa.batch.selecting.candidates import matching
@@ -37,19 +35,6 @@ async def of_request(target: Target, op_kind: str, filter: Any, spec: Any) -> li
     edit = cast("EditArgs", operation.spec)
     parts = await gather(target, lambda _, conn: _of_edit(conn, edit, operation.filter))
     return remarks.by_database(parts.results)
-
-
-async def of_cancellation(target: Target, filter: Any, spec: Any, own_id: UUID) -> list[str]:
-    """Warn if the undo of another operation would restart some of the matching jobs.
-
-    Call it after the submission, which shouldn't wait for it.
-    """
-    operation = ParsedOperation.parse(Cancel.name, filter, spec)
-    parts = await gather(
-        target, lambda _, conn: already_cancelled.read(conn, operation.spec, operation.filter)
-    )
-    others = [row for rows in parts.results.values() for row in rows or () if row["id"] != own_id]
-    return already_cancelled.warnings(others, operation.filter.to_json())
 
 
 async def _of_edit(conn: Connection, edit: EditArgs, job_filter: JobFilter) -> list[str]:

@@ -1,15 +1,19 @@
 """Merge the warnings of the databases, and add those about the whole of a preview."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from awa.batch.advice import approvals, consequence_words, move_words
 from awa.batch.advice.part import Part
+from awa.batch.kinds.erase import Erase
 from awa.batch.rows import Preview
 from awa.batch.selecting import unchecked
-from awa.core.fleet.gather import as_only
+from awa.core.fleet.gather import as_only, is_member
 from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
-from awa.core.warning_codes import Code, Coded, coded, without
+from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, Coded, coded, without, worst_first
+from awa.toolkit.hints import DatabaseChoice
 
 
 def with_warnings(
@@ -19,11 +23,12 @@ def with_warnings(
     search_remarks: Sequence[str],
 ) -> Preview:
     """Return the sum of these parts with the warnings that every preview gets."""
+    parts = {name: _with_own_commands(name, part) for name, part in parts.items()}
     for name, of_database in summary.get("databases", {}).items():
         part = parts[name]
         own = _in_words(part.counted.summary, as_only(part))
         of_database["consequences"] = own["consequences"]
-        of_database["warnings"] = own["warnings"] + approvals.warnings(part.counted.why)
+        of_database["warnings"] = worst_first(own["warnings"] + approvals.remarks(part.counted.why))
     summary = _in_words(summary, parts)
 
     warnings = remarks.by_database({name: part.advice.of_queues for name, part in parts.items()})
@@ -31,9 +36,21 @@ def with_warnings(
     # An undo doesn't count the jobs that are too large for its search.
     if search and not summary["unchecked"] and not summary.get("undo_of"):
         warnings = without(warnings, Code.LARGE_ARGS)
-    are_held = any(part.counted.change.spec.name == "hold" for part in parts.values())
-    warnings += unchecked.warnings(summary["unchecked"], are_held=are_held)
+    if not any(part.counted.change.spec.name == "hold" for part in parts.values()):
+        warnings += unchecked.warnings(summary["unchecked"])  # which a hold doesn't leave out
     return summary | {"warnings": warnings + summary["warnings"]}
+
+
+def _with_own_commands(name: str, part: Part) -> Part:
+    """Limit a part's commands to its database, because they may be wrong for the other ones."""
+    choice = DatabaseChoice(name if is_member(name) else None)
+    findings = [
+        warning.with_command(choice.added_to(warning.command))
+        if isinstance(warning, Coded) and warning.command
+        else warning
+        for warning in coded(Code.FINDING, part.advice.findings)
+    ]
+    return Part(part.counted, replace(part.advice, findings=findings))
 
 
 def _in_words(summary: Preview, parts: Mapping[str, Part]) -> Preview:
@@ -42,14 +59,9 @@ def _in_words(summary: Preview, parts: Mapping[str, Part]) -> Preview:
     warnings += dict.fromkeys(text for part in parts.values() for text in part.advice.of_kind)
     warnings += remarks.by_database({name: part.advice.findings for name, part in parts.items()})
     change = next(iter(parts.values())).counted.change
-    if uncounted := summary["uncounted_states"]:
-        warnings.append(Coded(Code.UNCOUNTED_STATES, _not_counted(uncounted)))
+    if summary["op_kind"] == Erase.name and (descendants := summary["descendants"]):
+        jobs = quantity(descendants, "descendant")
+        sentence = f"This also erases {jobs} of these workflows, with their results."
+        warnings.append(Coded(Code.RELATIVES, sentence, jobs=descendants))
     cases = [case for part in parts.values() for case in part.counted.cases]
     return consequence_words.added_to(summary | {"warnings": warnings}, change, cases)
-
-
-def _not_counted(uncounted: Collection[str]) -> str:
-    """Return the sentence about the states that weren't counted."""
-    *first, last = sorted(uncounted)
-    states = f"{', '.join(first)} or {last}" if first else last
-    return f"Not counted: any {states} jobs that match but can't be changed."

@@ -10,7 +10,6 @@ from rich.table import Table
 from rich.text import Text
 
 from awa.batch import wording
-from awa.batch.advice.general import with_limit
 from awa.batch.counting.estimate import is_founded
 from awa.batch.kinds.move_queue import MoveQueue
 from awa.batch.previewing.facts import Fact
@@ -19,7 +18,7 @@ from awa.batch.rows import Estimate, Preview
 from awa.core.units.formatting import format_span, quantity
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.preview import breakdown_lines, sample_lines
-from awa.toolkit.hints import mentions_command, split_command
+from awa.toolkit.hints import mentions_command
 
 
 def preview_page(preview: Preview, max_jobs: int | None = None) -> RenderableType:
@@ -39,7 +38,7 @@ def outline_lines(lead: Outline) -> list[RenderableType]:
 
 def _sections(preview: Preview, max_jobs: int | None = None) -> list[list[RenderableType]]:
     """Return the parts of a preview, with the most important one last."""
-    lead = outline(with_limit(preview, max_jobs))
+    lead = outline(preview)
     more_remarks = map(Note, _duration(preview["estimate"]))
     lead = replace(lead, remarks=[*lead.remarks, *more_remarks])
     result = wording.prediction(preview["op_kind"], preview["spec"])
@@ -57,7 +56,7 @@ def _outline_sections(lead: Outline) -> list[list[RenderableType]]:
         sample_lines(lead.sample),
         breakdown_lines(lead.breakdown),
         _comparison(lead.facts),
-        [Text(remark.text, "dim") for remark in lead.remarks],
+        [Text(remark.text) for remark in lead.remarks],
         _notes("Left out:", lead.left_out, "To change only these jobs", ""),
         _notes("Warnings:", lead.warnings, "To leave these jobs out", "yellow"),
     ]
@@ -80,11 +79,9 @@ def _notes(title: str, notes: Sequence[Note], offer: str, style: str) -> list[Re
         return []
     lines: list[RenderableType] = [Text(title, style)]
     for note in notes:
-        # A command must not be wrapped, so beside one, a long sentence couldn't be either.
-        sentence, command = split_command(note.text) if note.mentions else (note.text, "")
-        lines.append(_item("  - ", Text(sentence, style)))
-        if command:
-            lines.append(_item("    ", Text(command, style)))
+        lines.append(_item("  - ", Text(note.sentence, style)))
+        if note.command:  # on a line of its own, because it must not be wrapped
+            lines.append(Text(f"    {note.command}", style))
         if note.term:
             term = Text.assemble(f"{offer}, add to the search: ", (note.term, "bold"))
             lines.append(_item("    ", term))

@@ -12,7 +12,6 @@ import orjson
 import typer
 
 from awa.batch import kinds, service, wording
-from awa.batch.advice.general import with_limit
 from awa.batch.cli.equivalent_command import bulk_words
 from awa.batch.cli.flags import All, Flags, SubmitFlags
 from awa.batch.cli.lists import save_unmatched
@@ -386,7 +385,7 @@ def show_preview(
     """Show a preview, and the command that submits it."""
     out.show(preview_page(summary, max_jobs))
     if out.as_json:
-        out.json(with_limit(summary, max_jobs))
+        out.json(summary)
     elif summary["plan_token"] is None:
         out.say("No plan token, because this database role can't submit operations.", style="dim")
     elif summary["total_matched"] and out.is_terminal:

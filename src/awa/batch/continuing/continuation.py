@@ -35,7 +35,7 @@ from awa.core.fleet.gather import as_databases, gather
 from awa.core.query.advising import remarks
 from awa.core.query.redaction.stored_filters import mask_filters
 from awa.core.states import JobState
-from awa.core.warning_codes import Code, Coded, coded
+from awa.core.warning_codes import Code, Coded, coded, worst_first
 from awa.toolkit.fleet import Target
 
 
@@ -111,11 +111,11 @@ class Continuation:
         """Say who has stopped the change and why, and which matching jobs it leaves out."""
         operation = self.operation
         chain = await chains.of(target, operation)
-        warnings = [str(stop) for stop in chain.stops_to_overrule(operation["id"])]
+        warnings = coded(Code.CONTINUATION, map(str, chain.stops_to_overrule(operation["id"])))
         if (arrived := await arrivals.waiting(target, operation)) != 0:
-            warnings.append(Coded(Code.LATER_ARRIVALS, wording.not_continued(arrived)))
-        if arrived and (rule := arrivals.suggested_rule(operation)):
-            warnings.append(str(rule))
+            warnings.append(
+                Coded(Code.LATER_ARRIVALS, wording.not_continued(arrived), jobs=arrived)
+            )
         return warnings
 
     async def submission(self, conn: Connection, options: Options) -> Submission:
@@ -179,8 +179,8 @@ async def preview_continuation(
         continuation.operation["id"], options, in_fleet="databases" in preview
     )
     preview = estimate.within_limits(preview, options)
-    warnings = coded(Code.CONTINUATION, [description, *await continuation.warnings(target)])
-    return preview | {"warnings": [*warnings, *preview["warnings"]]}
+    warnings = [*await continuation.warnings(target), description, *preview["warnings"]]
+    return preview | {"warnings": worst_first(warnings)}
 
 
 async def submit_continuation(

@@ -61,20 +61,15 @@ def in_words(jobs: Mapping[str, int]) -> str:
 
 
 def warning(op_kind: str, shown_filter: Mapping[str, Any], jobs: Mapping[str, int]) -> str:
-    """Return the warning for a search that finds these jobs, and none that the kind can change."""
-    return (
-        f"The search matches only jobs in other states: {in_words(jobs)}. "
-        f"For these jobs{advice(op_kind, shown_filter, jobs)}"
-    )
-
-
-def advice(op_kind: str, shown_filter: Mapping[str, Any], states: Iterable[str]) -> str:
-    """Return the end of a sentence, with the commands for a search's jobs in these states."""
+    """Return the sentence for a search that finds these jobs, and none that the kind can change."""
     try:
         job_filter = JobFilter.parse(shown_filter)
     except ValidationError:  # masking its secrets has made it invalid
         job_filter = None
-    return _advice(op_kind, job_filter, states)
+    return (
+        f"The search matches only jobs in other states: {in_words(jobs)}. "
+        f"For these jobs{_advice(op_kind, job_filter, jobs)}"
+    )
 
 
 def hint(op_kind: str, job_filter: JobFilter, state: str) -> str:

@@ -10,6 +10,7 @@ from awa.batch.kinds.changes import Changes
 from awa.batch.kinds.effects import Effect, values
 from awa.batch.kinds.sources import UNDONE_WAITING_EDITS
 from awa.core.checks import check_concurrency_limit
+from awa.core.command import Command
 from awa.core.pydantic_errors import checked_by
 from awa.core.warning_codes import Code, Coded
 
@@ -67,15 +68,13 @@ class SetConcurrency(EditingKind):
         return f"the concurrency limit {self.limit}" if self.limit else "unlimited concurrency"
 
     def warnings(self) -> list[str]:
-        new = Coded(
-            Code.ROUTINE, "New jobs still get the key and the limit that their task declares."
-        )
         freed = "Without their key, these jobs can all run at once, also beside a job that has it."
-        return [new] if self.limit else [freed, new]
+        return [] if self.limit else [freed]
 
     async def findings(self, read: Read) -> list[str]:
         (counts,) = await read("kinds/without_concurrency_key")
         if self.limit is None or not counts["jobs"]:
             return []
         jobs = number_of_jobs(counts["jobs"])
-        return [f"This skips {jobs} without a concurrency key. To limit those, use: awa rule limit"]
+        fact = f"This skips {jobs} without a concurrency key. To limit those, use:"
+        return [Coded(Code.FINDING, fact, command=Command.of("rule", "limit"), jobs=counts["jobs"])]

@@ -1,7 +1,6 @@
 """The kind `set_kind`: give jobs the new name of their task."""
 
 from collections.abc import Iterator
-from shlex import quote
 from typing import Annotated, Any, Final
 
 from pydantic import Field
@@ -57,10 +56,6 @@ class SetKind(EditingKind):
     def target(self) -> str:
         return f"to {self.kind}"
 
-    def warnings(self) -> list[str]:
-        kept = "The jobs keep their queue and their options, whatever the new task declares."
-        return [Coded(Code.ROUTINE, kept)]
-
     async def findings(self, read: Read) -> list[str]:
         (counts,) = await read("kinds/renamed_kinds")
         if not counts["kinds"]:
@@ -89,9 +84,12 @@ class SetKind(EditingKind):
                 "no worker has described the task's unique options."
             )
         for rule in counts["rules"][:NAMED_MAX_COUNT]:
-            yield f"A rule selects the old kind, and won't match these jobs: awa rule show {rule}"
+            fact = "A rule selects the old kind, and won't match these jobs:"
+            yield Coded(Code.FINDING, fact, command=Command.of("rule", "show", rule))
         for name in counts["declared"][:NAMED_MAX_COUNT]:
-            yield f"A schedule still enqueues the old kind: awa cron show {quote(name)}"
+            command = Command.of("cron", "show").plus_name(name)
+            yield Coded(Code.FINDING, "A schedule still enqueues the old kind:", command=command)
         for kind, count in sorted(counts["created"].items())[:NAMED_MAX_COUNT]:
             command = Command.of("cron", "change", "--kind", kind, "--to-kind", self.kind)
-            yield f"{quantity(count, 'schedule')} will still enqueue the old kind: {command}"
+            fact = f"{quantity(count, 'schedule')} will still enqueue the old kind:"
+            yield Coded(Code.FINDING, fact, command=command)

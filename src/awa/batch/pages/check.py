@@ -31,7 +31,6 @@ from awa.batch.pages.turn_field import TURN_FIELD
 from awa.batch.previewing.outline import Outline, jobs_to_change, outline
 from awa.batch.rows import Operation, Preview
 from awa.batch.selecting.plan import Count, Plan, PlanExpired, PlanSubject, tokens_in
-from awa.batch.submitting import turns
 from awa.batch.submitting.drift import Drift, PlanDrifted, drift_between, offer_remaining
 from awa.batch.submitting.turns import Rivals
 from awa.core.checks import PRIORITY_DEFAULT
@@ -41,7 +40,7 @@ from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.query.searching.filter_arguments import search_words
 from awa.core.states import JobState
-from awa.core.warning_codes import Code, having, without
+from awa.core.warning_codes import Code, having
 from awa.toolkit.console import pages as console
 from awa.toolkit.console.context import database_url
 from awa.toolkit.console.pages import go, go_to
@@ -70,8 +69,6 @@ class Check:
     proposes_hold: bool = False
     hold_choice: bool | None = None
     """The state of the checkbox of `hold_jobs`, if the operator has changed it."""
-    asks_turn: bool = False
-    """True if the page has the form that asks about the `rivals`."""
 
     def with_hold(self, form: Form | None, inherited: bool | None = None) -> "Check":
         """Return the check with the checkbox as it was sent. A continuation inherits its state."""
@@ -94,10 +91,8 @@ class Check:
 
     @property
     def outline(self) -> Outline:
-        """The preview in words. The page has a link in place of the advice about a flag."""
-        warnings = without(self.preview["warnings"], Code.MISSES_RUNNING)
-        preview = self.preview | {"warnings": warnings}
-        return outline(turns.beside_question(preview) if self.asks_turn else preview)
+        """The preview in words."""
+        return outline(self.preview)
 
     @property
     def rivals(self) -> Rivals | None:
@@ -106,8 +101,8 @@ class Check:
 
     @property
     def misses_running(self) -> bool:
-        """True if the preview suggests cancelling the running jobs too."""
-        return bool(having(self.preview["warnings"], Code.MISSES_RUNNING))
+        """True for a cancellation that leaves out running jobs."""
+        return self.spec.name == "cancel" and JobState.RUNNING in (self.preview["ineligible"] or ())
 
     @property
     def result(self) -> str:
@@ -152,7 +147,7 @@ async def check(target: Target, spec: Kind, preview: Callable[[], Awaitable[Prev
     summary["warnings"] = list(dict.fromkeys(summary["warnings"] + spec_warnings))
     jobs = jobs_to_change(summary)
     effects = wording.effects(spec, jobs)
-    return Check(summary, spec.command(jobs), spec, effects, asks_turn=True)
+    return Check(summary, spec.command(jobs), spec, effects)
 
 
 async def submit_checked(

@@ -17,20 +17,22 @@ from awa.batch.kinds.base import KINDS, UNDO
 from awa.batch.previewing import facts
 from awa.batch.previewing.facts import Fact
 from awa.batch.rows import Consequence, Preview
+from awa.core.command import Command
 from awa.core.query.filter import JobFilter
 from awa.core.units.formatting import quantity
-from awa.core.warning_codes import Code, Mention, code_of, having, mentions_of, without
+from awa.core.warning_codes import (
+    Code,
+    Coded,
+    Mention,
+    code_of,
+    having,
+    mentions_of,
+    without,
+    worst_first,
+)
 
 _DEAD_LETTER: Final = "dead letter"
-_SHOWN_APART: Final = (
-    Code.CONSEQUENCE,
-    Code.LARGE_ARGS,
-    Code.ONLY_OTHER_STATES,
-    Code.UNCHECKED_JOBS,
-    Code.UNCOUNTED_STATES,
-)
-# Operators stop reading a box of warnings that is never empty.
-_REMARKS: Final = (Code.ROUTINE,)
+_SHOWN_APART: Final = (Code.CONSEQUENCE, Code.LARGE_ARGS, Code.UNCHECKED_JOBS, Code.REMARK)
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +47,16 @@ class Note:
     def code(self) -> Code | None:
         """The code of the warning, if the sentence is one."""
         return code_of(self.text)
+
+    @property
+    def sentence(self) -> str:
+        """The text without its `command`."""
+        return self.text.sentence if isinstance(self.text, Coded) else self.text
+
+    @property
+    def command(self) -> Command | None:
+        """The command that ends the text."""
+        return self.text.command if isinstance(self.text, Coded) else None
 
     @property
     def mentions(self) -> tuple[Mention, ...]:
@@ -65,28 +77,27 @@ class Outline:
     has_uncounted: bool = False
     """Whether more jobs may be left out than were counted."""
     remarks: Sequence[Note] = ()
-    """The preview's warnings that are routine, and are shown quietly."""
+    """The facts that are no hazard, such as that an approval is required."""
 
 
 def outline(preview: Mapping[str, Any]) -> Outline:
     """Return the outline of an operation's, an undo's or a rule's preview."""
     consequences = sorted(preview.get("consequences", ()), key=lambda tied: -tied["jobs"])
     not_evaluated = having(preview["warnings"], Code.UNCHECKED_JOBS)
-    not_counted = having(preview["warnings"], Code.UNCOUNTED_STATES)
     warnings = [
         Note(tied["text"], tied["without"]) for tied in consequences if not tied["skip_reason"]
     ]
-    warnings += map(Note, without(preview["warnings"], *_SHOWN_APART, *_REMARKS))
+    warnings += map(Note, without(preview["warnings"], *_SHOWN_APART))
     warnings += [
         Note(f"{name} can't be reached, so its jobs aren't counted.{_for_later(preview)}")
         for name in preview.get("unreachable", ())
     ]
     left_out = [Note(tied["text"], tied["only"]) for tied in consequences if tied["skip_reason"]]
-    left_out += map(Note, [*not_evaluated, *_unchanged(preview), *not_counted])
+    left_out += map(Note, [*not_evaluated, *_unchanged(preview)])
     if preview.get("op_kind") == UNDO:
         warnings = _without_terms(warnings)
         left_out = _without_terms(left_out)
-    remarks = having(preview["warnings"], *_REMARKS)
+    remarks = having(preview["warnings"], Code.REMARK)
     if claimed := preview.get("prefetched"):
         remarks.append(wording.prefetched(claimed))
     labelled = _with_dead_letters_named(preview)
@@ -114,11 +125,8 @@ def with_fixed_search(preview: Preview) -> Preview:
         consequence | {"without": None, "only": None, "needs_consent": False}
         for consequence in preview["consequences"]
     ]
-    fixed = iter(as_warnings(consequences))
-    warnings = [
-        next(fixed) if code_of(warning) is Code.CONSEQUENCE else warning
-        for warning in preview["warnings"]
-    ]
+    others = without(preview["warnings"], Code.CONSEQUENCE)
+    warnings = worst_first(as_warnings(consequences) + others)
     return preview | {"consequences": consequences, "warnings": warnings}
 
 
@@ -163,12 +171,18 @@ def _unchanged(preview: Mapping[str, Any]) -> Iterator[str]:
             yield f"Can't restore {quantity(jobs)}: {wording.reason_in_words(reason)}.{ends}"
     elif ineligible:
         yield _in_other_states(preview)
+    if uncounted := preview.get("uncounted_states"):
+        *first, last = sorted(uncounted)
+        states = f"{', '.join(first)} or {last}" if first else last
+        yield f"Not counted: any {states} jobs that match but can't be changed."
 
 
 def _in_other_states(preview: Mapping[str, Any]) -> str:
-    """Describe the jobs in other states, with the commands for them if the preview suggests any."""
-    if with_commands := having(preview["warnings"], Code.ONLY_OTHER_STATES):
-        return with_commands[0]
+    """Describe the jobs in other states, with the commands for them if a search finds no others."""
+    is_search = "op_kind" in preview and "continues" not in preview
+    # No other command can repeat a workflow from a step.
+    if is_search and not preview["total_matched"] and not preview["spec"].get("from_step"):
+        return other_states.warning(preview["op_kind"], preview["filter"], preview["ineligible"])
     return f"Jobs in other states: {other_states.in_words(preview['ineligible'])}."
 
 

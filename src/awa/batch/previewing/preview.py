@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any, TypedDict, Unpack, cast
 
-from awa.batch.advice import already_cancelled, general, list_words, whole
+from awa.batch.advice import general, list_words, whole
 from awa.batch.advice.advise import advise_on_search
 from awa.batch.advice.approvals import with_approval
 from awa.batch.advice.part import Part
@@ -32,7 +32,7 @@ from awa.core.fleet.gather import Gathered, as_databases, borrowed, gather, is_f
 from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.settings import PlanLimits
-from awa.core.warning_codes import Code, coded
+from awa.core.warning_codes import Code, Coded, coded, worst_first
 from awa.toolkit.fleet import Target
 
 
@@ -74,7 +74,8 @@ async def preview(
         with_rivals=with_rivals,
         **options,
     )
-    return await lists.preview_and_check_list(target, filter, preview_filter)
+    summary = await lists.preview_and_check_list(target, filter, preview_filter)
+    return summary | {"warnings": worst_first(summary["warnings"])}
 
 
 async def preview_jobs(
@@ -94,8 +95,8 @@ async def preview_jobs(
     """As `preview`, by default without the approval policy.
 
     A subset leaves out databases on purpose. With `rule`, the consequences are computed for a rule
-    with this spec. If the reader may only see the `masked_filter`, suggested commands use that,
-    and no warning is about the values of the filter.
+    with this spec. If the reader may only see the `masked_filter`, no warning is about the values
+    of the filter.
     """
     with named_errors(next(iter(as_databases(target)))):  # as the errors of a submission
         operation = ParsedOperation.parse(op_kind, filter, spec)
@@ -116,11 +117,8 @@ async def preview_jobs(
             max_jobs=max_jobs,
             with_rivals=with_rivals,
         )
-    shown_filter = masked_filter or summary["filter"]
-    is_rule = rule is not None
-    warnings += general.about_ineligible(operation.spec, summary, shown_filter, is_rule=is_rule)
-    cancelled_by = [row for part in parts.results.values() for row in part.advice.cancelled_by]
-    warnings += already_cancelled.warnings(cancelled_by, shown_filter)
+    if advice := operation.spec.advice_for(summary["ineligible"] or {}):
+        warnings.append(Coded(Code.NEAR_MISSES, advice))
     if search is not None:
         warnings += list_words.warnings(search, summary.get("unmatched"))
     summary["warnings"] = warnings + summary["warnings"]
@@ -166,7 +164,7 @@ async def whole_preview(
 
 async def preview_part(
     operation: ParsedOperation,
-    database: str,
+    _database: str,
     conn: Connection,
     *,
     plan_limits: PlanLimits | None = None,
@@ -178,7 +176,5 @@ async def preview_part(
     """Preview an operation in one database. A continuation selects only `among` some ids."""
     selection = await select(conn, operation, among, max_ms)
     counted = await count_selection(conn, selection, rule, plan_limits=plan_limits, max_ms=max_ms)
-    advice = await advise_on_search(
-        conn, database, selection, counted, max_ms=max_ms, priority=priority
-    )
+    advice = await advise_on_search(conn, selection, counted, max_ms=max_ms, priority=priority)
     return Part(counted, advice)

@@ -13,7 +13,7 @@ from typing import Any, Final
 from uuid import UUID
 
 from awa.batch.kinds.effects import Effect
-from awa.batch.operation import BatchOperation, operation_from_row
+from awa.batch.operation import operation_from_row
 from awa.batch.records import remaining
 from awa.batch.records.follow_ups import FollowUp, Unfinished
 from awa.batch.records.parts import parts_of
@@ -39,7 +39,6 @@ from awa.core.units.formatting import quantity
 from awa.toolkit.fleet import Target, each
 
 COUNT_MAX_MS: Final = 10_000
-PREVIEW_MAX_MS: Final = 2_000
 COMPARED_MAX_OPERATIONS: Final = 100
 NAMED_MAX_QUEUES: Final = 5
 # So many IDs of a fleet fit into a URL of 8 kB.
@@ -131,22 +130,6 @@ async def _takers(
     return list(takers.values()) if has_overlap else []
 
 
-async def is_separable(
-    conn: Connection, parsed: ParsedOperation, other: BatchOperation, change: Footprint, ids: str
-) -> bool:
-    """Return whether a search can select the jobs that an active operation takes, and no others.
-
-    `ids` are the jobs that still match. Raises `TooSlow`.
-    """
-    if parsed.filter.operation_id is not None:
-        return False
-    taker = _Taker(other.first_operation or other.id, "", change, is_active=True)
-    rows = await _read_taken(conn, parsed, [taker], max_ms=PREVIEW_MAX_MS)
-    search = suggestions.after(parsed.filter, [change])
-    meant = [ids, *(row["ids"] for row in rows)]
-    return await _is_exact(conn, parsed, taker, search, meant, max_ms=PREVIEW_MAX_MS)
-
-
 async def _read_taken(
     conn: Connection,
     parsed: ParsedOperation,
@@ -154,14 +137,13 @@ async def _read_taken(
     *,
     settled_by: Sequence[UUID] = (),
     selected_at: datetime | None = None,
-    max_ms: int = COUNT_MAX_MS,
 ) -> list[Row]:
     spec = parsed.spec
     predicate = compile_filter(parsed.filter, reads_few=True, has_keys=True)
     eligible = matching(spec, JobFilter())
     params = {**eligible.params, **predicate.params}
     jobs = Candidates(spec.jobs.by_id, predicate.sql, eligible.unchanged, params)
-    async with jobs.reading(conn, max_ms, "they weren't counted"):
+    async with jobs.reading(conn, COUNT_MAX_MS, "they weren't counted"):
         return await jobs.read(
             conn,
             "records/taken",
@@ -229,13 +211,11 @@ async def _is_exact(
     taker: _Taker,
     search: JobFilter,
     ids: list[str],
-    *,
-    max_ms: int = COUNT_MAX_MS,
 ) -> bool:
     """Return whether a search selects no other jobs than these, even when the taker goes on."""
     jobs = matching(parsed.spec, suggestions.after(search, (), operation_id=None))
     params = {"meant": ids, "taker": taker.id, "is_active": taker.is_active}
-    async with jobs.reading(conn, max_ms, "they weren't counted"):
+    async with jobs.reading(conn, COUNT_MAX_MS, "they weren't counted"):
         (row,) = await jobs.read(conn, "records/selects_only", **params)
     return bool(row["is_exact"])
 

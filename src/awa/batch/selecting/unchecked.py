@@ -65,16 +65,15 @@ async def store_total(conn: Connection, operation_id: UUID, job_filter: JobFilte
         await run.count(conn, "selecting/total_unchecked", {"id": operation_id})
 
 
-def warnings(jobs: int | None, *, are_held: bool = False) -> list[str]:
+def warnings(jobs: int | None) -> list[str]:
     """Return the sentence about this number of unchecked jobs, if there are any."""
     if not jobs:
         return []
     them = "it" if jobs == 1 else "them"
-    outcome = f"so the rule holds {them}" if are_held else f"and leaves {them} out"
     warning = (
-        f"The filter can't evaluate the arguments of {quantity(jobs)}, {outcome}. "
+        f"The filter can't evaluate the arguments of {quantity(jobs)}, and leaves {them} out. "
         "Such arguments are very large (add large:include), "
         "aren't stored as plain JSON, or have a value of another type than the filter compares. "
         "Select these jobs by tag, by id or with anywhere:VALUE."
     )
-    return [Coded(Code.UNCHECKED_JOBS_HELD if are_held else Code.UNCHECKED_JOBS, warning)]
+    return [Coded(Code.UNCHECKED_JOBS, warning, jobs=jobs)]

@@ -20,7 +20,6 @@ from awa.batch.advice import unpreviewed
 from awa.batch.counting import limit
 from awa.batch.gates import approval, indirect_stops
 from awa.batch.gates.trial import JOBS_DEFAULT
-from awa.batch.kinds.cancel import Cancel
 from awa.batch.previewing import lists
 from awa.batch.records import read
 from awa.batch.records.parts import (
@@ -82,27 +81,16 @@ async def submit(
     if is_fleet(databases):
         refuse_old_ids(databases, filter)
         row = await FleetSubmission(databases, new_id(options), prepare).submit(databases, options)
-        warnings = await remarks.about(databases, filter, without=row["unreachable"])
-        reached = only(databases, row["databases"])
-        warnings += await _already_cancelled(reached, row, filter, options)
+        search = ParsedOperation.parse(op_kind, filter, spec).filter
+        warnings = await remarks.about(databases, search, without=row["unreachable"])
         return await _reported(databases, row, of_request + _not_counted(warnings, options))
     async with sole(databases) as conn:
         submission = await prepare(conn)
         warnings = await remarks.about(conn, submission.subject.filter)
         submitted = await submission.record(conn, options.get("plan_token"))
         row = await read.get(conn, submitted or await existing(conn, submission.params))
-        warnings += await _already_cancelled(conn, row, filter, options)
         row = await _reported(conn, row, of_request + _not_counted(warnings, options))
         return row if run.in_transaction(conn) else await confirm_hold(conn, row)
-
-
-async def _already_cancelled(
-    target: Target, row: Operation, filter: Any, options: Options
-) -> list[str]:
-    """Warn a cancellation of jobs that are cancelled already, unless its preview has done that."""
-    if row["op_kind"] != Cancel.name or options.get("plan_token") is not None:
-        return []
-    return await unpreviewed.of_cancellation(target, filter, row["spec"], row["id"])
 
 
 def _not_counted(warnings: list[str], options: Options) -> list[str]:
