@@ -94,7 +94,7 @@ def _for_each_part(
         if refusals.keys() >= rows.keys():
             if operation["unreachable"].keys() - operation["missing"]:
                 gathered.check_all("the other parts needed no change; try again when it is back")
-            raise next(refusals[name] for name in rows if rows[name]["state"] == operation["state"])
+            raise refusals[min(rows, key=lambda name: parts.STATE_ORDER.index(rows[name]["state"]))]
         return operation
 
     return by_short_id(call)
