@@ -96,6 +96,6 @@ async def test_hold_takes_effect_although_its_lock_is_taken(
     await submit(conn, "set_priority", {"queue": "a"}, {"priority": 1})
     await conn.execute("SET lock_timeout = 50")
     async with pool.connection() as other, other.transaction():
-        await other.execute("SELECT pg_advisory_xact_lock_shared(4719, 0)")
+        await other.execute("LOCK TABLE awa.operations_gate IN ROW SHARE MODE")
         assert (await batch_control.hold_all(conn))["held"]
     assert await run_to_end(runner) == 0

@@ -172,3 +172,13 @@ async def test_client_controls_the_schedule_of_its_own_application(database_url)
         await blog.pause_cron_job("cleanup")
         states = {row["name"]: row["state"] for row in await shop.list_cron_jobs()}
     assert states == {"cleanup": "active", "cleanup@blog": "paused"}
+
+
+async def test_worker_that_stops_hands_its_schedule_over_without_a_leader(database_url):
+    async with awa.AsyncClient(database_url) as old, awa.AsyncClient(database_url) as canary:
+        for client, expression in ((old, OLD), (canary, NEW)):
+            client.periodic("cleanup", expression, {}, kind="clean")
+            await client.start(["elsewhere"], roles={"worker"})
+            assert (await old.get_cron_job("cleanup"))["cron_expr"] == expression
+        await canary.shutdown()
+        assert (await old.get_cron_job("cleanup"))["cron_expr"] == OLD

@@ -151,8 +151,8 @@ def test_viewer_cannot_disguise_its_advisory_lock(granted: str) -> None:
     with psycopg.connect(granted, autocommit=True) as owner:
         owner.execute("ALTER ROLE jobs_viewer PASSWORD 'viewer'")
         with psycopg.connect(granted, user="jobs_viewer", password="viewer") as viewer:
-            viewer.execute("SELECT pg_advisory_lock(4719, 0) FROM awa.ring")
-            assert owner.execute("SELECT class FROM awa.foreign_locks()").fetchall() == [(4719,)]
+            viewer.execute("SELECT pg_advisory_lock(4711, 0) FROM awa.ring")
+            assert owner.execute("SELECT class FROM awa.foreign_locks()").fetchall() == [(4711,)]
 
 
 async def test_runtime_can_delete_expired_sessions(granted: str) -> None:

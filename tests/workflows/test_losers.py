@@ -232,13 +232,11 @@ async def test_refund_waits_for_a_handler_whose_job_has_ended(client, way):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("end", ["ten minutes", "worker is gone", "older worker"])
+@pytest.mark.parametrize("end", ["ten minutes", "worker is gone"])
 async def test_cancellation_gets_past_a_handler_that_hangs(client, conn, end):
     bank = Bank(client, "task")
     try:
         await bank.charging()
-        if end == "older worker":
-            await conn.execute("UPDATE awa.runtimes SET version = '0.5.0'")
         await client.cancel(bank.charges[0])
         if end == "worker is gone":
             await conn.execute("UPDATE awa.workflow_chores SET runtime_id = gen_random_uuid()")

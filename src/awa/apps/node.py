@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
 from time import monotonic
 from typing import Any, Final
@@ -19,6 +19,7 @@ from awa.apps.worker.support.services import kept_alive
 from awa.core.db.budget import LAYOUT, Layout
 from awa.core.db.migrate import check_schema
 from awa.core.db.pool import connection
+from awa.core.db.run import Connection
 from awa.core.engine.working import runtimes
 from awa.core.errors import AwaError, invalid_field, nearest
 from awa.core.logs import Log
@@ -31,6 +32,8 @@ from awa.rules.defining import declarations as rules
 
 log = Log("awa.node")
 
+# How long a shutdown may spend on putting the schedules of the remaining workers in force.
+HAND_OVER_MAX_S: Final = 1.0
 SLOW_HEARTBEAT_MAX_S: Final = 60.0
 
 
@@ -109,7 +112,7 @@ class Node:
         await self.worker.start()
         if self._declared:
             try:
-                await self._update_schedules()
+                await self._update_schedules(lambda conn: declarations.joined(conn, self._declared))
             except BaseException:  # a start that is cancelled must leave no worker behind
                 await self.worker.shutdown(0.0)
                 raise
@@ -168,15 +171,18 @@ class Node:
     async def _hand_over(self) -> None:
         if self._maintenance is not None:
             await end_tasks([self._maintenance], self.worker.end_s - monotonic())
+        if self._declared:  # claims apply a declared rule even while there is no leader
+            updating = asyncio.create_task(self._update_schedules(declarations.follow_workers))
+            await end_tasks([updating], min(HAND_OVER_MAX_S, self.worker.end_s - monotonic()))
 
     def hurry(self) -> None:
         """Make a shutdown in progress stop waiting for running handlers."""
         self.worker.hurry()
 
-    async def _update_schedules(self) -> None:
+    async def _update_schedules(self, update: Callable[[Connection], Awaitable[object]]) -> None:
         try:
             async with connection(self.worker.pool) as conn:
-                await declarations.joined(conn, self._declared)
+                await update(conn)
                 await rules.follow_workers(conn)
         except AwaError as problem:
             message = "changed schedules and rules take effect at the leader's next check: %s"

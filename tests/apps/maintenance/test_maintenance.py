@@ -152,7 +152,7 @@ async def test_leader_declared_dead_is_replaced_and_runs_no_more_maintenance_tas
         async with running(pool, settings, second, table=[act_of(second)]):
             async with conn.transaction():
                 # This lock ensures that no maintenance task is running.
-                await conn.execute("SELECT pg_advisory_xact_lock(4715, hashtext(%s))", [LEASE_NAME])
+                await conn.execute("LOCK TABLE awa.maintenance_gate IN EXCLUSIVE MODE")
                 await conn.execute(
                     "UPDATE awa.runtimes SET state = 'dead', ended_at = now() WHERE id = %s",
                     [first],

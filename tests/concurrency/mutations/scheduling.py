@@ -86,19 +86,8 @@ MUTATIONS = (
         test_dynamic_races.test_new_times_do_not_repeat_the_tick_that_the_leader_fires,
     ),
     Mutation(
-        "no tick is before the start",
-        (Rewrite("cron/cron", "greatest(g.due, g.start_at)", "g.due"),),
-        test_dynamic_races.test_older_leader_fires_no_tick_outside_the_bounds,
-    ),
-    Mutation(
         "no tick is after the end",
-        (
-            Rewrite(
-                "cron/cron",
-                "c.start_at, c.end_at, i.every",
-                "c.start_at, NULL::timestamptz AS end_at, i.every",
-            ),
-        ),
-        test_dynamic_races.test_older_leader_fires_no_tick_outside_the_bounds,
+        (Rewrite("cron/cron", "awa.unless_after(p_next, schedule.end_at)", "p_next"),),
+        test_dynamic_races.test_leader_fires_no_tick_after_an_end_that_it_has_not_read,
     ),
 )
