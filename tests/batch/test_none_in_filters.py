@@ -1,8 +1,8 @@
-"""A `JobFilter` with an explicit None warns before it widens a change."""
+"""A `JobFilter` with an explicit None is refused in a change, which it would widen."""
 
 import inspect
-import warnings
 
+import psycopg
 import pytest
 
 import awa
@@ -30,7 +30,7 @@ async def result_of(call):
 
 
 @pytest.mark.parametrize("sort", [awa.AsyncClient, awa.Client, awa.Fleet])
-async def test_each_change_and_preview_warns_at_the_line_of_its_caller(sort, client, database_url):
+async def test_each_change_and_preview_refuses_none(sort, client, database_url):
     await client.insert({}, kind="news")
     move = await client.bulk.move_queue("kind:news", queue="mail")
     await drain(client)
@@ -38,40 +38,30 @@ async def test_each_change_and_preview_warns_at_the_line_of_its_caller(sort, cli
     try:
         await result_of(caller.migrate())
         for call in CALLS:
-            with pytest.warns(UserWarning, match="tag=None") as caught:
-                result = await result_of(call(caller, awa.JobFilter(queue="mail", tag=None), move))
-            (warning,) = caught
-            lines = (call.__code__.co_firstlineno, result_of.__code__.co_firstlineno + 1)
-            assert (warning.filename, warning.lineno in lines) == (__file__, True)
-            assert result is None or str(warning.message) in result["warnings"]
+            with pytest.raises(awa.ValidationError) as refused:
+                await result_of(call(caller, awa.JobFilter(queue="mail", tag=None, ids=None), move))
+            assert [problem.field for problem in refused.value.fields] == ["ids", "tag"]
     finally:
         await result_of(caller.close())
+    assert (len(await client.list_batch_operations()), await client.list_rules()) == (1, [])
 
 
-async def test_summary_names_each_field_that_is_none(client):
-    await client.insert({}, kind="news", queue="mail")
-    jobs = awa.JobFilter(queue="mail", tag=None, ids=None)
-    with pytest.warns(UserWarning, match="None"):
-        preview = await client.bulk.cancel(jobs, preview=True)
-    assert preview["total_matched"] == 1
-    assert "ids=None, tag=None" in preview["summary"]
+@pytest.mark.parametrize(
+    "call", ["awa.submit_batch_operation('erase', %s, '{}')", "awa.create_rule('hold', '{}', %s)"]
+)
+async def test_sql_refuses_null(conn, call):
+    with pytest.raises(psycopg.errors.InvalidParameterValue, match="'tag'"):
+        await conn.execute(f"SELECT {call}", ['{"queue": "mail", "tag": null}'])
 
 
-async def test_warning_as_an_error_prevents_the_change(client):
-    with warnings.catch_warnings(action="error"), pytest.raises(UserWarning):
-        await client.bulk.cancel(awa.JobFilter(queue="mail", tag=None))
-    assert await client.list_batch_operations() == []
-
-
-async def test_reading_and_filters_without_a_missing_condition_do_not_warn(client):
-    with warnings.catch_warnings(record=True, action="always", category=UserWarning) as caught:
-        await client.list_jobs(awa.JobFilter(queue="mail", tag=None))
-        for jobs in (
-            "queue:mail -kind:news age:<1h in:n=1,2",
-            awa.JobFilter.parse({"queue": "mail"}),
-            awa.JobFilter(queue="mail", large_args=None, near_matches=None),
-            awa.JobFilter(exclude=[{"queue": "mail"}]).exclusions[0],
-            awa.JobFilter(queue="mail", tag="acme").only({"queue"}),
-        ):
-            await client.bulk.submit(await client.bulk.cancel(jobs, preview=True))
-    assert caught == []
+async def test_reading_and_filters_without_a_missing_condition_are_accepted(client):
+    await client.insert({}, kind="send", queue="mail")
+    assert len(await client.list_jobs(awa.JobFilter(queue="mail", tag=None))) == 1
+    for jobs in (
+        "queue:mail -kind:news age:<1h",
+        awa.JobFilter.parse({"queue": "mail"}),
+        awa.JobFilter(queue="mail", large_args=None, near_matches=None),
+        awa.JobFilter(exclude=[{"queue": "mail"}]).exclusions[0],
+        awa.JobFilter(queue="mail", tag="acme").only({"queue"}),
+    ):
+        assert (await client.bulk.cancel(jobs, preview=True))["total_matched"] == 1

@@ -65,6 +65,18 @@ def test_lists_show_the_own_arguments_of_django_tasks(jobs, awa, monkeypatch) ->
     assert '"positional"' in awa("job", "list", "--json").out
 
 
+@pytest.mark.parametrize(
+    ("search", "advice"), [("mai", "text:mai"), ("-kind:mial", "write -kind:mail;")]
+)
+def test_search_with_two_readings_is_listed_but_not_changed(
+    client: awa.Client, search: str, advice: str
+) -> None:
+    web = browser("change_job")
+    assert web.get(JOBS, {"q": search}).context_data["rows"]
+    page = web.post(f"{JOBS}?q={search}", {"action": "cancel", "all": ""}, follow=True)
+    assert (page.status_code, advice in page.text) == (400, True)
+
+
 def test_action_on_all_matching_jobs_submits_one_operation(client: awa.Client) -> None:
     web = browser("change_job")
     url = web.post(f"{JOBS}?q=queue:email", {"action": "move_queue", "all": ""}).url

@@ -108,10 +108,10 @@ async def test_console_creates_and_changes_a_breaker_and_explains_why_a_job_wait
     await console.send(await console.get(f"/rules/{rule}"), "/change", observe="true")
     await serve(world)
     assert await held(world) == []
-    form = await console.get("/rules/new", q="kind:k", action="fair", **{"fair.per": "arg:tenant"})
+    form = await console.get("/rules/new", q="kind:k", action="fair", **{"fair.per": "tag:tenant"})
     await console.send(form, "/rules/new")
     stored = await world.fetch("SELECT spec, expires_at FROM awa.rules WHERE action = 'fair'")
-    assert stored == ({"per": "arg:tenant"}, None)
+    assert stored == ({"per": "tag:tenant"}, None)
 
 
 @pytest.mark.parametrize("password", ["hunter2pw", "hunter2pw" * 30], ids=["whole", "cut-off"])

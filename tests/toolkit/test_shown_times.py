@@ -61,8 +61,6 @@ def test_no_time_is_formatted_with_the_abbreviation_of_its_zone():
     [
         ("job", "list", "run:>19:45"),
         ("job", "count", "run:>19:45"),
-        ("bulk", "cancel", "run:>19:45", "--preview"),
-        ("rule", "hold", "run:>19:45", "--preview"),
     ],
 )
 def test_time_without_a_zone_gets_both_readings(zone, awa, command):
@@ -73,6 +71,22 @@ def test_time_without_a_zone_gets_both_readings(zone, awa, command):
     assert warning.match(awa(*command).err)
     assert warning.match(awa("--json", *command).document["warnings"][0])
     assert "warnings" not in awa("--json", "job", "list").document
+
+
+@pytest.mark.parametrize("zone", ["Asia/Kolkata"], indirect=True)
+@pytest.mark.parametrize("command", [("bulk", "cancel"), ("rule", "hold")])
+def test_change_refuses_a_time_without_a_zone_and_accepts_both_readings(zone, awa, command):
+    refused = awa(*command, "run:>19:45", "--yes")
+    assert refused.code == 2
+    for term, time_of_day in ("run:>19:45+05:30", "19:45+05:30"), ("run:>19:45Z", "19:45+00:00"):
+        assert term in refused.err
+        bound = awa("--json", *command, term, "--preview").document["filter"]["run_at_gte"]
+        assert bound[11:16] + bound[-6:] == time_of_day
+
+
+@pytest.mark.parametrize("zone", ["UTC"], indirect=True)
+def test_change_in_utc_accepts_a_time_without_a_zone(zone, awa):
+    assert awa("bulk", "cancel", "run:>19:45", "--preview").code == 0
 
 
 def test_suggested_offset_is_the_one_of_the_local_reading():

@@ -12,6 +12,7 @@ __all__ = [
     "in_force",
     "in_words",
     "may_cover",
+    "misspelt_declarations",
     "states_query",
     "troubled_query",
     "update_gauges",
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
         update_gauges,
     )
     from awa.rules.reading.values import described_states, states_query
+    from awa.rules.service import misspelt_declarations
 else:
     __getattr__, __dir__ = lazy.exports(
         globals(),
@@ -44,5 +46,6 @@ else:
                 "update_gauges",
             ],
             "awa.rules.reading.values": ["described_states", "states_query"],
+            "awa.rules.service": ["misspelt_declarations"],
         },
     )

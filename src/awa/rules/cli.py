@@ -25,7 +25,7 @@ from awa.toolkit.cli.activity import activity
 from awa.toolkit.cli.flags import Cursor, Limit, OnlyPreview, with_flags, with_parameters
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Output, StoredText, confirm
-from awa.toolkit.cli.search import read_search
+from awa.toolkit.cli.search import read_filter
 from awa.toolkit.cli.session import Session, in_session, run
 from awa.toolkit.cli.values import seconds, wrong
 
@@ -305,7 +305,7 @@ def _create(
     context: typer.Context, action: str, spec: dict[str, Any], text: str, flags: NewRule
 ) -> None:
     """Preview a rule, ask, and create it."""
-    rule = Rule.parse(action, spec, read_search(context, [text]))
+    rule = Rule.parse(action, spec, read_filter([text]))
     options: dict[str, Any] = {"expires_at": flags.lifetime, "allow_all": flags.all_}
     options["reason"] = check_reason(flags.reason)
     expiry = expiry_words(flags.lifetime, rule.lifetime)

@@ -1,9 +1,7 @@
 """The groups into which a rule's `per` splits the matching jobs, and the jobs that are in none."""
 
 from collections import Counter
-from collections.abc import Iterable
 from dataclasses import dataclass
-from difflib import SequenceMatcher
 from functools import partial
 from typing import Final
 
@@ -12,9 +10,8 @@ from typing_extensions import TypedDict
 
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.errors import TooSlow
+from awa.core.errors import TooSlow, invalid_field
 from awa.core.fleet.gather import Databases, gather
-from awa.core.query.advising.listed_jobs import letters_and_digits
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.matches import COSTLY_SAMPLE_JOBS, Matches
 from awa.core.query.paths import is_internal
@@ -38,11 +35,8 @@ SHOWN_MAX_GROUPS: Final = 5
 READ_MAX_GROUPS: Final = 100
 VALUE_MAX_CHARS: Final = 2_000
 EXAMPLE_MAX_JOBS: Final = 100
-PATH_MAX_LEVELS: Final = 4
 READ_MAX_KEYS: Final = 500
 SHOWN_MAX_KEYS: Final = 3
-SIMILAR_MIN_RATIO: Final = 0.75
-SIMILAR_MIN_CHARS: Final = 3
 # Rules are created in emergencies, so an estimate soon replaces the exact numbers.
 EXACT_TIME_SHARE: Final = 0.1
 _WAITING: Final = ("available", "scheduled", "retryable")
@@ -69,7 +63,8 @@ class _Split:
 
     rows: list[Row]
     is_exact: bool
-    keys: list[str]
+    keys: dict[str, bool]
+    """Whether each key is similar to the `per`, the most common key first."""
 
 
 async def groups_of(
@@ -77,7 +72,8 @@ async def groups_of(
 ) -> tuple[list[RuleGroup], list[str]]:
     """Return the largest groups of waiting jobs, and a warning if most jobs have no value.
 
-    If no job waits, the warning is about those that have started.
+    If no job waits, the warning is about those that have started. Raises ValidationError if no
+    job has a value, while the jobs have a similar key.
     """
     spec, job_filter = rule.spec, rule.filter
     if not isinstance(spec, Admitting) or (per := spec.per) is None:
@@ -93,13 +89,46 @@ async def groups_of(
     total = sum(split.rows[0]["population"] for split in splits if split.rows)
     if 2 * lacking <= total:
         return groups, []
+    mask = Mask.of((settings or Settings.from_env()).masked_keys)
+    keys = {key: is_similar for split in splits for key, is_similar in split.keys.items()}
+    usable = [key for key in keys if key != per and _is_usable(key, mask)]
+    similar = " or ".join([key for key in usable if keys[key]][:SHOWN_MAX_KEYS])
+    if similar and lacking == total and await _has_no_value(databases, per, job_filter):
+        raise invalid_field(
+            "per",
+            f"no matching job has a value for {per}, but they have a similar key; to split these "
+            f"jobs, use {similar}",
+            hint=f"if later jobs will have {per}, create the rule after the first of them, or "
+            "declare it in code",
+        )
     jobs = "matching jobs" if groups else "matching jobs that have started"
     bound: Bound = "exact" if all(split.is_exact for split in splits) else "about"
     counts = " of ".join(Count(number, bound).words() for number in (lacking, total))
     warning = f"Most {jobs} have no value for {per} ({counts}). {spec.without_value}"
-    mask = Mask.of((settings or Settings.from_env()).masked_keys)
-    keys = dict.fromkeys(key for split in splits for key in split.keys)
-    return groups, [warning + _advice(per, (key for key in keys if _is_usable(key, mask)))]
+    if similar:
+        warning += f" Did you mean {similar}?"
+    elif usable:
+        warning += f" Their most common keys: {', '.join(usable[:SHOWN_MAX_KEYS])}."
+    return groups, [warning]
+
+
+async def _has_no_value(databases: Databases, per: str, job_filter: JobFilter) -> bool:
+    """Return whether all databases respond, and find no job in any state with a value."""
+    has_value = sql.SQL("({}) IS NOT NULL").format(run.statement("rules/value_of_job"))
+    matches = Matches(
+        "rules/with_value",
+        job_filter,
+        sql.SQL("j.id"),
+        {"per": per},
+        condition=has_value,
+        sample_jobs=COSTLY_SAMPLE_JOBS,
+        exact_max_jobs=0,  # one job in the sample settles it
+    )
+    try:
+        gathered = await gather(databases, lambda _, conn: matches.read(conn))
+    except TooSlow:
+        return False
+    return not gathered.errors and not any(rows for rows, _ in gathered.results.values())
 
 
 async def _splits(
@@ -124,14 +153,16 @@ async def _splits(
         rows, is_exact = await matches.read(conn)
         if is_job_data(per):
             await _hide_secrets(conn, per, [row for row in rows if row["value"] is not None])
-        keys = []
+        keys = {}
         if examples := next((row["examples"] for row in rows if row["value"] is None), None):
-            params = {"ids": examples, "depth": PATH_MAX_LEVELS, "limit": READ_MAX_KEYS}
-            keys = await copies.suggestible(conn, await run.rows(conn, "rules/keys", params))
+            params = {"ids": examples, "per": per, "limit": READ_MAX_KEYS}
+            key_rows = await run.rows(conn, "rules/keys", params)
+            shown = set(await copies.suggestible(conn, key_rows))
+            keys = {row["name"]: row["is_similar"] for row in key_rows if row["name"] in shown}
         return _Split(rows, is_exact, keys)
 
     gathered = await gather(databases, read)
-    # One database's error must not hide the warning, least of all once the rule is in force.
+    # One database's error must neither hide the warning nor keep the rule from being created.
     return list((gathered if gathered.results else gathered.check()).results.values())
 
 
@@ -169,21 +200,3 @@ def _is_usable(key: str, mask: Mask) -> bool:
     """Return whether a rule accepts a key as its `per`."""
     source, _, path = key.partition(":")
     return is_per(key) and not is_internal(source, path) and not may_be_hidden(key, mask)
-
-
-def _advice(per: str, keys: Iterable[str]) -> str:
-    """Return a sentence with the keys that are most like `per`, or else with the most common."""
-    likeness = {key: _likeness(per, key) for key in keys if key != per}
-    similar = [key for key in likeness if likeness[key] >= SIMILAR_MIN_RATIO]
-    similar.sort(key=lambda key: -likeness[key])
-    if similar:
-        return f" Did you mean {' or '.join(similar[:SHOWN_MAX_KEYS])}?"
-    common = list(likeness)[:SHOWN_MAX_KEYS]
-    return f" Their most common keys: {', '.join(common)}." if common else ""
-
-
-def _likeness(*keys: str) -> float:
-    """Return 0 to 1 for two keys, whatever their sources. A part of a name counts as similar."""
-    short, long = sorted((letters_and_digits(key.partition(":")[2]) for key in keys), key=len)
-    is_part = len(short) >= SIMILAR_MIN_CHARS and short in long
-    return max(SequenceMatcher(None, short, long).ratio(), SIMILAR_MIN_RATIO if is_part else 0)

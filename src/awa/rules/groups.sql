@@ -21,30 +21,17 @@ SELECT left(g.value, %(max_chars)s) AS value, length(g.value) > %(max_chars)s AS
 
 
 -- name: keys
--- Returns each `per` for which some of these jobs have a value, the most common first.
--- index: the indexes of awa.job_places
--- bound: one look-up per id, and `depth` levels of its small arguments and its metadata
--- params: ids, depth, limit
-WITH RECURSIVE jobs AS MATERIALIZED (
-    SELECT j.* FROM unnest(%(ids)s::bigint[]) given(id) CROSS JOIN LATERAL (
-           SELECT x.id, x.tags, x.args, x.metadata FROM awa.job_places x
-            WHERE x.id = given.id OFFSET 0) j
-), parts AS (
-    SELECT j.id, root.source, NULL AS path, root.part, 0 AS depth
-      FROM jobs j CROSS JOIN LATERAL (VALUES
-           ('arg:', CASE WHEN awa.args_are_small(j.args) THEN awa.readable_args(j.args) END),
-           ('context:', j.metadata -> '_awa_context'),
-           ('meta:', j.metadata - '_awa_context')) root(source, part)
-    UNION ALL
-    SELECT p.id, p.source, concat_ws('.', p.path, field.key), field.value, p.depth + 1
-      FROM parts p, jsonb_each(p.part) field
-     WHERE jsonb_typeof(p.part) = 'object' AND p.depth < %(depth)s
-       AND (p.source <> 'arg:' OR strpos(field.key, '.') = 0)  -- arg: reads no key with a dot
-)
-SELECT k.name, max(k.id) AS job_id
-  FROM (SELECT p.id, p.source || p.path AS name FROM parts p
-         WHERE p.depth > 0 AND jsonb_typeof(p.part) IN ('string', 'number')
-        UNION ALL
-        SELECT j.id, 'tag:' || split_part(tag, ':', 1) FROM jobs j, unnest(j.tags) tag
-         WHERE tag ~ '^[^:]+:.') k
- GROUP BY k.name ORDER BY count(*) DESC, k.name LIMIT %(limit)s
+-- Returns each `per` for which some of these jobs have a value, the most common first, and whether
+-- it is similar to the given one.
+-- bound: the bound of awa.keys_of_jobs
+-- params: ids, per, limit
+SELECT k.name, k.job_id, awa.is_similar_key(%(per)s, k.name) AS is_similar
+  FROM (SELECT * FROM awa.keys_of_jobs(%(ids)s::bigint[])
+         ORDER BY jobs DESC, name LIMIT %(limit)s) k
+ ORDER BY k.jobs DESC, k.name
+
+
+-- name: with_value
+-- Returns a row if there are matches. See core/query/finding/matches.py.
+-- bound: the bound of {matches}
+SELECT sum(m.weight)::bigint AS population FROM ({matches}) m HAVING count(*) > 0

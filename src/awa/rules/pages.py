@@ -188,7 +188,7 @@ def _read(request: Request, fields: Mapping[str, str]) -> RuleForm:
     texts = {name: text.strip() for name, text in fields.items() if "." in name and text.strip()}
     form = RuleForm(fields.get("q", "").strip(), action if action in ACTIONS else "hold", texts)
     try:
-        parsed = search.parse(form.q, now=datetime.now(UTC))
+        parsed = search.parse_for_change(form.q, now=datetime.now(UTC))
         # Links come from lists of one state, but a rule applies to jobs in every waiting state.
         if parsed.filter.state or parsed.filter.states:
             form.q = parsed.having("state", None)
@@ -248,9 +248,11 @@ async def _form_page(
             )
         except TooSlow:
             is_slow = True
-        except ValidationError as error:  # only the database checks a JSON path
+        except ValidationError as error:  # only the database can check names and JSON paths
             form.rule = None
-            form.problems["q"] = error.message
+            problems = _problems(error, "")
+            name = f"{form.action}.per" if "per" in problems else "q"
+            form.problems[name] = "; ".join(problems.values()) or error.message
     return render(
         request,
         "rules/new.html",

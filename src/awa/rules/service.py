@@ -5,8 +5,9 @@ workers can confirm it. In a fleet, a rule has the same id in each database, and
 `databases`, `missing` and `unreachable`.
 """
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from operator import itemgetter
 from typing import Any, Final, TypeVar, Unpack, cast
 from uuid import UUID, uuid4
@@ -19,11 +20,20 @@ from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine.confirm import confirm_rule, unconfirmed_warning
-from awa.core.errors import Conflict, NotFound, invalid_field
-from awa.core.fleet.gather import Databases, Gathered, as_only, for_each, gather, is_fleet, only
+from awa.core.errors import Conflict, NotFound, ValidationError, invalid_field
+from awa.core.fleet.gather import (
+    Databases,
+    Gathered,
+    as_databases,
+    as_only,
+    for_each,
+    gather,
+    is_fleet,
+    only,
+)
 from awa.core.paging import BY_JOB, BY_TIME
 from awa.core.query.access import refuse_hidden_fields
-from awa.core.query.advising import remarks
+from awa.core.query.advising import misspelt, remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
 from awa.core.rows import Result
@@ -127,12 +137,7 @@ async def preview(
     """Count and sample the jobs of a rule. Raises ValidationError and TooSlow."""
     rule = Rule.parse(action, spec, filter)
     rule.check_value(settings)
-
-    async def check_predicates(conn: Connection) -> None:
-        for text in rule.filter.predicates:
-            await run.value(conn, "awa.check_predicate", {"text": text, "in_rule": True})
-
-    await _each(databases, check_predicates)
+    groups, no_value = await check_selection(databases, rule, settings)
     has_noops = DEFINITIONS[action].is_done is not None
     # Every kind that changes the waiting jobs counts them alike.
     kind, bulk_spec = (
@@ -144,7 +149,6 @@ async def preview(
     predicate = compile_filter(rule.filter)
     running = run.statement("rules/running").format(filter=predicate.sql)
     counted = await _each(databases, lambda conn: run.rows_of(conn, running, predicate.params))
-    groups, no_value = await groups_of(databases, rule, settings)
     warnings = no_value + _for_rule(bulk_preview["warnings"]) + await _warnings(databases, rule)
     row: Row = {"action": action, "spec": rule.spec.to_json(), "filter": bulk_preview["filter"]}
     row |= {name: value for name, value in bulk_preview.items() if name in _PREVIEWED} | {
@@ -156,6 +160,43 @@ async def preview(
         "warnings": warnings,
     }
     return cast("RulePreview", row)
+
+
+async def check_selection(
+    databases: Databases, rule: Rule, settings: Settings | None
+) -> tuple[list[RuleGroup], list[str]]:
+    """Compare a rule with the jobs, and return its groups and the warnings about its `per`.
+
+    Raises ValidationError for a misspelt exclusion or `per`. Other rules cost no query, unless
+    they have a predicate.
+    """
+    for text in rule.filter.predicates:
+        params = {"text": text, "in_rule": True}
+        check = partial(run.value, name="awa.check_predicate", params=params)
+        await _each(databases, check, partial_ok=True)
+    await misspelt.refuse(databases, rule.filter, is_rule=True)
+    return await groups_of(databases, rule, settings)
+
+
+async def misspelt_declarations(conn: Connection, active: Iterable[Row]) -> list[Row]:
+    """Return the declared ones of these rules that `check_selection` refuses, with the `problem`.
+
+    A declaration itself can't be refused, because that would keep a worker from starting.
+    """
+    refused = []
+    for row in active:
+        if row["name"] is None:
+            continue
+        (stored,) = await run.rows(conn, "rules/stored", {"id": row["id"]})  # with nothing masked
+        try:
+            rule = Rule.parse(stored["action"], stored["spec"], stored["filter"])
+        except ValidationError:  # written by a newer release
+            continue
+        try:
+            await check_selection(as_databases(conn), rule, None)
+        except ValidationError as error:
+            refused.append(row | {"problem": error.message})
+    return refused
 
 
 def _for_rule(warnings: list[str]) -> list[str]:
@@ -198,10 +239,10 @@ async def create(
         refuse_hidden_fields(rule.filter)  # a request's connection sets what is hidden
         return await run.count(conn, "rules/create", params)
 
+    _, no_value = await check_selection(databases, rule, settings)
     # The rule comes before the remarks, because every millisecond lets jobs start.
     stored = await _each(databases, store, partial_ok=True)
     row = await _confirmed(databases, params["id"], stored)
-    _, no_value = await groups_of(only(databases, stored.results), rule, settings)
     row["warnings"] += no_value
     unknown = await _each(
         only(databases, stored.results),

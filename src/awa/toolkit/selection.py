@@ -6,12 +6,10 @@ from datetime import UTC, datetime
 from typing import Any, Final, TypeAlias, TypeVar
 
 from awa.core.db import reading
-from awa.core.errors import invalid_field, shortened
+from awa.core.errors import FieldProblem, invalid_field, invalid_fields
 from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.searching import search
-from awa.core.query.searching.search_words import quoted
-from awa.core.support.caller import warn
 from awa.toolkit.fleet import Target, each
 
 R = TypeVar("R", bound=Mapping[str, Any])
@@ -37,7 +35,7 @@ async def for_reading(target: Target, given: Filter | str) -> JobFilter:
     """Return the filter for a call that only reads jobs, and log any warnings."""
     if not isinstance(given, str):
         return JobFilter.parse(given)
-    parsed = await _at_database_time(target, _parse(given))
+    parsed = await _at_database_time(target, search.parse(given, now=datetime.now(UTC)))
     remarks.log(parsed.warnings(zone=None))
     return parsed.filter
 
@@ -45,17 +43,18 @@ async def for_reading(target: Target, given: Filter | str) -> JobFilter:
 async def for_change(target: Target, given: Filter | str) -> Selection:
     """Return the selection of an operation or a rule, or of its preview."""
     if not isinstance(given, str):
-        return Selection(given, _warn_about_none(given))
-    parsed = await _at_database_time(target, _parse_for_change(given))
+        _refuse_none(given)
+        return Selection(given)
+    parsed = await _at_database_time(target, search.parse_for_change(given, now=datetime.now(UTC)))
     return Selection(parsed.filter, parsed.warnings(zone=None))
 
 
 def for_declaration(given: Filter | str) -> Filter:
     """Return the filter of a declared rule, which must be the same in every worker."""
     if not isinstance(given, str):
-        _warn_about_none(given)
+        _refuse_none(given)
         return given
-    parsed = _parse_for_change(given)
+    parsed = search.parse_for_change(given, now=datetime.now(UTC))
     for chip in parsed.chips:
         if chip.frozen != chip.text:
             raise invalid_field(
@@ -67,38 +66,19 @@ def for_declaration(given: Filter | str) -> Filter:
     return parsed.filter
 
 
-def _warn_about_none(given: Filter) -> list[str]:
-    """Warn the caller if a `JobFilter` was given None for a condition, and return the warning."""
+def _refuse_none(given: Filter) -> None:
+    """Raise ValidationError if the caller gave a `JobFilter` None, as for a mapping.
+
+    Only a caller's filter can be checked, because Awa's own copies remove fields with None.
+    """
     if not isinstance(given, JobFilter):
-        return []  # a mapping with None is refused
-    missing = given.model_fields_set - given.given().keys() - _NOT_CONDITIONS
-    if not missing:
-        return []
-    fields = ", ".join(f"{name}=None" for name in sorted(missing))
-    warning = (
-        f"The filter has {fields}. A field that is None matches every job, so this may select more "
-        "jobs than you intend. Pass a value, or leave the field out."
+        return
+    message = (
+        "is None, which can be a missing value or mean any job; pass a value to select by this "
+        "field, or leave it out to match any job"
     )
-    warn(UserWarning(warning))
-    return [warning]
-
-
-def _parse(text: str) -> search.Search:
-    return search.parse(text, now=datetime.now(UTC))
-
-
-def _parse_for_change(text: str) -> search.Search:
-    """Parse a search without bare words, because a program doesn't ask for confirmation."""
-    parsed = _parse(text)
-    if parsed.bare_words:
-        word = shortened(parsed.bare_words[0], 60)
-        value = quoted(word)
-        raise invalid_field(
-            "filter",
-            f"the word {word!r} needs a field; write queue:{value}, kind:{value} or tag:{value}, "
-            f"or text:{value} to match any part of a queue, kind or tag",
-        )
-    return parsed
+    if missing := given.model_fields_set - given.given().keys() - _NOT_CONDITIONS:
+        raise invalid_fields("filter", [FieldProblem(name, message) for name in sorted(missing)])
 
 
 async def _at_database_time(target: Target, parsed: search.Search) -> search.Search:

@@ -15,7 +15,7 @@ from awa.batch.cli import dead_letter_option, operations
 from awa.batch.cli.bulk_options import options_of_kind, read_spec
 from awa.batch.cli.equivalent_command import KINDS_WITH_COMMAND, command_name
 from awa.batch.cli.flags import SubmitFlags, rare_option
-from awa.batch.cli.submit import preview_operation, read_filter, submit_operation
+from awa.batch.cli.submit import preview_operation, submit_operation
 from awa.batch.kinds import Kind
 from awa.batch.selecting.plan import ParsedOperation
 from awa.core.checks import PRIORITY_DEFAULT
@@ -26,7 +26,7 @@ from awa.toolkit.cli.flags import OnlyPreview, with_flags, with_parameters
 from awa.toolkit.cli.lists import ListFlags, UnmatchedFile, with_list
 from awa.toolkit.cli.options import options_of, refuse_repeated
 from awa.toolkit.cli.output import Output
-from awa.toolkit.cli.search import SearchWords
+from awa.toolkit.cli.search import SearchWords, read_filter
 from awa.toolkit.cli.values import checked_object, wrong
 
 app = typer.Typer(
@@ -86,12 +86,15 @@ def _command(kind: type[Kind]) -> Callable[..., None]:
         if kind.name == "signal" and option_values["spec_name"] is None and as_json.spec is None:
             words, option_values["spec_name"] = _split_signal(words or [])
         spec = _spec(out, chosen, option_values, as_json.spec, flags.reason)
-        selected = with_list(context, read_filter(context, words, as_json.filter_), listed)
+        if kind.name == "cancel" and _OPERATION_ID.fullmatch(text := " ".join(words or ())):
+            hint = (
+                f"to stop this operation, run: {Command.of('bulk', 'stop', text)}; to cancel the "
+                f"jobs with this text in their queue, kind or tags, write text:{text}"
+            )
+            raise wrong("SEARCH", f"{text} can be the id of an operation or a search", hint)
+        selected = with_list(context, read_filter(words, as_json.filter_), listed)
         operation = ParsedOperation.parse(chosen.name, selected, spec)
         out.say(f"Selecting {search_text.sentence(selected)}.", style="dim")
-        if kind.name == "cancel" and selected.text and _OPERATION_ID.fullmatch(selected.text):
-            stop = Command.of("bulk", "stop", selected.text)
-            out.warn([f"This cancels jobs. To stop an operation: {stop}"])
         if kind.for_dead_letters and choice in (None, "include"):
             dead_letter_option.submit_both(context, operation, flags, bool(choice), only_preview)
         elif only_preview:

@@ -16,7 +16,6 @@ from awa.batch.cli.questions import NothingToChange
 from awa.batch.cli.submit import (
     bound,
     confirm_and_submit,
-    read_filter,
     refuse_unattended,
     show_preview,
 )
@@ -34,7 +33,7 @@ from awa.core.errors import Conflict, NotConfirmed
 from awa.core.query.searching.filter_arguments import search_words
 from awa.core.warning_codes import Code, having
 from awa.toolkit.cli.flags import OnlyPreview, with_flags
-from awa.toolkit.cli.search import SearchWords
+from awa.toolkit.cli.search import SearchWords, read_filter
 from awa.toolkit.cli.session import Session, run
 
 _NOTHING: Final = "There is nothing to change, so nothing was submitted."
@@ -116,7 +115,7 @@ def undo(
 ) -> None:
     """Undo an operation, or only its jobs that match a search: preview, ask, and submit."""
     options = flags.options()
-    search = read_filter(context, words, filter_)
+    search = read_filter(words, filter_)
     again = Command.of("bulk", "undo", operation_id)
     again = again.plus(*search_words(search.to_json()), *_given_options(context))
     if not flags.yes and not only_preview:

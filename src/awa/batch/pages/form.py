@@ -174,7 +174,7 @@ def read_operation(fields: Mapping[str, str], now: datetime) -> OperationForm:
     form.texts = {name: text.strip() for name, text in fields.items() if "." in name}
     if (jobs := fields.get(OTHER_JOBS_FIELD, "")).isdecimal() and len(jobs) < 18:
         form.other_jobs = int(jobs)
-    _read_search(form, now)
+    _read_search(form, now, has_ids=form.q != fields.get("q", "").strip())
     op_kind = fields.get("op_kind")
     if op_kind:
         form.kind = KINDS.get(op_kind)
@@ -191,9 +191,11 @@ def _with_ids(q: str, ids: str) -> str:
     return f"{q} id:{','.join(chosen)}".strip() if chosen else q.strip()
 
 
-def _read_search(form: OperationForm, now: datetime) -> None:
+def _read_search(form: OperationForm, now: datetime, *, has_ids: bool) -> None:
     try:
-        form.search = search.parse(form.q, now=now)
+        if has_ids:  # the operator has chosen each job, so a bare word has only one reading
+            form.q = search.parse(form.q, now=now).explicit
+        form.search = search.parse_for_change(form.q, now=now)
     except ValidationError as refused:
         form.problems["q"] = refused.message
         form.word_problems = list((refused.details or {}).get("problems", ()))

@@ -70,7 +70,7 @@ async def submit_undo(request: Request, operation_id: str) -> Response:
 
 
 def _search(text: str) -> search.Search:
-    return search.parse(text, now=datetime.now(UTC))
+    return search.parse_for_change(text, now=datetime.now(UTC))
 
 
 async def _undo_page(

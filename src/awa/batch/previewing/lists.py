@@ -1,4 +1,4 @@
-"""Resolve the lists and the near matches of a filter, before a preview or a submission."""
+"""Resolve the lists of a filter and check its names, before a preview or a submission."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
@@ -10,7 +10,7 @@ from awa.core.checks import check_idempotency_key
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.fleet.gather import gather
-from awa.core.query.advising import listed_jobs, near_matches
+from awa.core.query.advising import listed_jobs, misspelt, near_matches
 from awa.core.query.filter import JobFilter
 from awa.core.query.paths import METADATA_FIELDS
 from awa.core.warning_codes import Code, coded
@@ -20,11 +20,12 @@ from awa.toolkit.fleet import Target
 async def preview_and_check_list(
     target: Target, filter: Any, preview: Callable[[Any], Awaitable[Preview]]
 ) -> Preview:
-    """Return the `preview` of a filter. Raises ValidationError if its list has near matches."""
+    """Return the `preview` of a filter. Raises ValidationError for near matches and typos."""
     if not _has_terms_to_resolve(filter):
         return await preview(filter)
     job_filter = JobFilter.parse(filter)
     settled = await near_matches.settle(target, job_filter)
+    await misspelt.refuse(target, settled.filter)
     result = await preview(settled.filter)
     if job_filter.args_in is not None and job_filter.near_matches is None:
         report = result["unmatched"]
@@ -38,7 +39,7 @@ async def preview_and_check_list(
 async def filter_to_submit(
     target: Target, filter: Any, options: Mapping[str, Any]
 ) -> tuple[Any, list[str]]:
-    """Return the filter to store, and remarks. Raises ValidationError for near matches."""
+    """Return the filter to store, and remarks. Raises ValidationError as a preview does."""
     if not _has_terms_to_resolve(filter):
         return filter, []
     key = options.get("idempotency_key")
@@ -49,6 +50,8 @@ async def filter_to_submit(
         is_checked = any(earlier.results.values())
     check = near_matches.settle if is_checked else near_matches.for_change
     settled = await check(target, JobFilter.parse(filter))
+    if not is_checked:
+        await misspelt.refuse(target, settled.filter)
     return settled.filter, settled.remarks
 
 

@@ -27,6 +27,11 @@ BEGIN
     IF max_jobs < 1 THEN
         RAISE EXCEPTION 'max_jobs must be at least 1, got %', max_jobs USING ERRCODE = '22023';
     END IF;
+    -- A repeated call returns the first operation, whatever the jobs are now.
+    IF NOT EXISTS (SELECT FROM awa.batch_operations o
+                    WHERE o.idempotency_key = idempotency_key) THEN
+        PERFORM awa.refuse_misspelt_exclusion(filter);
+    END IF;
     filter := awa.with_operation_ids(filter);
     WITH stored AS (
         INSERT INTO awa.batch_operations AS o
@@ -81,6 +86,13 @@ BEGIN
     ELSIF p_rate < 1 THEN
         RAISE EXCEPTION 'max_rows_per_second must be at least 1, got %', p_rate
             USING ERRCODE = '22023';
+    END IF;
+    SELECT field.key INTO unknown FROM jsonb_each(p_filter) field
+     WHERE field.value = 'null' LIMIT 1;
+    IF FOUND THEN
+        RAISE EXCEPTION 'the field % of the filter is null', quote_literal(unknown)
+            USING ERRCODE = '22023', COLUMN = 'filter',
+            HINT = 'Pass a value to select by this field, or leave it out to match any job.';
     END IF;
     PERFORM awa.check_predicate(p_filter ->> 'args_match', false);
     SELECT k INTO unknown FROM jsonb_object_keys(p_filter) k WHERE k <> ALL (fields) LIMIT 1;

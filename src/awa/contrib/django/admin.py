@@ -155,6 +155,7 @@ class JobAdmin(_Pages):
         query = _search(request)
         if not _may_submit(request, kind):
             raise PermissionDenied
+        query.refuse_bare_words()
         form = _SpecForm(kind, request.GET)
         page = {"form": form, "selection": search_text.sentence(query.filter)}
         if form.is_valid():

@@ -220,7 +220,7 @@ class JobFilter(BaseModel):
     `JobFilter.parse` validates such a mapping. Times need a time zone.
 
     A field that is None sets no condition. Because that can hide a missing value, bulk operations,
-    rules and their previews issue a `UserWarning` if you pass None explicitly.
+    rules and their previews raise `ValidationError` if you pass None explicitly.
 
     Attributes:
         ids: The job has one of these IDs. An empty list matches no job.

@@ -32,7 +32,7 @@ from awa.monitoring.diagnosing.celery_findings import about_celery, about_chords
 from awa.monitoring.diagnosing.operation_findings import about_operations
 from awa.monitoring.diagnosing.process_findings import about_processes
 from awa.monitoring.diagnosing.release_findings import about_releases
-from awa.monitoring.diagnosing.rule_findings import about_rules, about_values
+from awa.monitoring.diagnosing.rule_findings import about_declarations, about_rules, about_values
 from awa.monitoring.diagnosing.workflow_findings import about_workflows
 from awa.monitoring.findings import NAMES_MAX, Finding, Severity, by_severity, some
 from awa.toolkit.hints import PSQL, RUN_WORKER
@@ -62,14 +62,16 @@ async def examine(
 ) -> list[Finding]:
     """Return all findings, the most severe first. Raises TooSlow if a query takes too long.
 
-    `thorough` also searches for stranded jobs that the leader hasn't found.
+    `thorough` also searches for stranded jobs that the leader hasn't found, and compares the
+    declared rules with the jobs.
     """
     async with bounded(conn, "the diagnosis", "try again in a moment"):
         search = {"stranded": stranded.jobs_query(search=thorough)}
         facts = await run_queries(conn, queries(stale_after_s) | search)
         waiting = await queues.whole_backlog(conn, None, facts["lanes"])
         facts |= await queue_findings.sample_backlogs(conn, facts, waiting)
-    return findings(facts, waiting)
+    misspelt = await rules.misspelt_declarations(conn, facts["rules"]) if thorough else []
+    return by_severity([*findings(facts, waiting), *about_declarations(misspelt)])
 
 
 async def missing_roles(conn: Connection, stale_after_s: float) -> tuple[Row, list[Finding]]:

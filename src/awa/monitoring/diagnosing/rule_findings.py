@@ -65,6 +65,22 @@ def _codes(state: Row) -> tuple[str, ...]:
     return ("breaker_open", "breaker_overdue") if state["state"] == "overdue" else ("breaker_open",)
 
 
+def about_declarations(refused: list[Row]) -> Iterator[Finding]:
+    """Report each declared rule that would be refused if somebody created it now."""
+    for rule in refused:
+        yield Finding(
+            "declared_rule_misspelt",
+            Severity.WARNING,
+            f"The declared rule {rule['name']} may have a misspelt name",
+            f"{rule['problem']}.",
+            "Correct its declaration, unless later jobs will have this name.",
+            f"awa rule show {rule['id']}",
+            page="rules",
+            subject=str(rule["id"]),
+            rule_id=str(rule["id"]),
+        )
+
+
 def about_rules(troubled: list[Row]) -> Iterator[Finding]:
     """Report each rule whose filter is invalid, or couldn't be evaluated for recent jobs."""
     for rule in troubled:

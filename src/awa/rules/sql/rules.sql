@@ -50,6 +50,9 @@ BEGIN
                                           WHERE traits.action = action AND traits.changes_jobs)),
                    'infinity'))
     RETURNING rule.id INTO created;
+    -- After the insert, whose triggers have refused an invalid filter or spec.
+    PERFORM awa.refuse_misspelt_exclusion(filter);
+    PERFORM awa.refuse_wrong_per(spec ->> 'per', filter);
     RETURN created;
 END $$;
 

@@ -23,7 +23,7 @@ from awa.core.query.searching.search_words import quoted
 from awa.toolkit.cli.options import find_fleet, find_url, options_of, take_options
 from awa.toolkit.cli.output import about_input
 from awa.toolkit.cli.session import connections, hiding_secrets
-from awa.toolkit.cli.values import wrong
+from awa.toolkit.cli.values import checked_object, wrong
 
 COMPLETION_MAX_S: Final = 2.0
 
@@ -107,14 +107,29 @@ SearchWords = Annotated[
 
 
 def read_search(context: typer.Context, words: list[str] | None) -> JobFilter:
-    """Return the filter of a search, which is one argument or one for each term."""
-    words = words or []
-    if len(words) > 1 and any(" " in word.strip() for word in words):
-        hint = """put the whole search in single quotes: 'queue:email error:"timed out"'"""
-        raise wrong("SEARCH", "the search is partly quoted, so its terms are unclear", hint)
-    parsed = search.parse(" ".join(words), now=datetime.now(UTC))
+    """Return the filter of a command that only reads jobs, and warn about its times."""
+    parsed = search.parse(_joined(words or []), now=datetime.now(UTC))
     warnings = parsed.warnings(zone=None)
     context.call_on_close(partial(about_input.reset, about_input.set(warnings)))
     for warning in () if options_of(context).as_json else warnings:
         typer.secho(warning, err=True, fg="yellow")  # an export may be writing to stdout
     return parsed.filter
+
+
+def read_filter(words: list[str] | None, as_json: str | None = None) -> JobFilter:
+    """Return the filter of an operation or a rule: `--filter`, or a search with one reading."""
+    if as_json is not None:
+        if words:
+            raise wrong("--filter", "--filter can't be combined with a search")
+        return checked_object(as_json, "--filter", JobFilter.model_fields, JobFilter.parse)
+    parsed = search.parse_for_change(_joined(words or []), now=datetime.now(UTC))
+    parsed.refuse_bare_times(zone=None)  # options such as --run-at are in local time
+    return parsed.filter
+
+
+def _joined(words: list[str]) -> str:
+    """Return a search, which is one argument or one for each term."""
+    if len(words) > 1 and any(" " in word.strip() for word in words):
+        hint = """put the whole search in single quotes: 'queue:email error:"timed out"'"""
+        raise wrong("SEARCH", "the search is partly quoted, so its terms are unclear", hint)
+    return " ".join(words)

@@ -35,7 +35,7 @@ from awa.core.query.searching.search_reader import (
     words_of,
 )
 from awa.core.query.searching.search_text import phrases, write
-from awa.core.query.searching.search_words import FIELD_OF, NO_IDS
+from awa.core.query.searching.search_words import FIELD_OF, NO_IDS, quoted
 from awa.core.query.ties import TIES
 from awa.core.states import WAITING_STATES, JobState
 from awa.core.units.formatting import offset_of
@@ -72,6 +72,8 @@ class Chip:
     """The term with a time instead of an age; otherwise the same as `text`."""
     bare_time: datetime | None = None
     """The time that the term means, if it has a time of day without a zone, which is in UTC."""
+    is_bare_word: bool = False
+    """True for free text that is written without `text:`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,8 +83,6 @@ class Search:
     text: str
     filter: JobFilter
     chips: tuple[Chip, ...]
-    bare_words: tuple[str, ...] = ()
-    """The free text that is written without `text:`."""
 
     @property
     def relative(self) -> bool:
@@ -94,22 +94,58 @@ class Search:
         """The search with times instead of ages."""
         return " ".join(chip.frozen for chip in self.chips)
 
+    @property
+    def explicit(self) -> str:
+        """The same search with `text:` before each bare word."""
+        return " ".join(
+            f"text:{quoted(chip.text)}" if chip.is_bare_word else chip.text for chip in self.chips
+        )
+
+    def refuse_bare_words(self) -> None:
+        """Raise ValidationError for a bare word, whose partial matches a change must not reach."""
+        if bare := next((chip for chip in self.chips if chip.is_bare_word), None):
+            shown = shortened(bare.text, 60)
+            value = quoted(shown)
+            message = (
+                f"the word {shown!r} needs a field; for this exact name, write queue:{value}, "
+                f"kind:{value} or tag:{value}; to match any part of a queue, kind or tag, write "
+                f"text:{value}"
+            )
+            raise _refused(self.text, [Problem(0, len(self.text), shown, message, self.explicit)])
+
+    def refuse_bare_times(self, zone: tzinfo | None) -> None:
+        """Raise ValidationError for a time without a zone, unless `zone` agrees with UTC."""
+        for chip, _, in_zone in self._readings_of_times(zone):
+            term = chip.text.replace('"', "")
+            message = (
+                f"{chip.text} can mean local time or UTC; for local time, write "
+                f"{term}{offset_of(in_zone)}; for UTC, write {term}Z"
+            )
+            raise _refused(self.text, [Problem(chip.start, chip.end, chip.text, message)])
+
     def warnings(self, zone: tzinfo | None) -> list[str]:
         """Name both readings of each time without a zone, unless the reader's `zone` agrees with
         UTC. None is the zone of this machine. `times.js` does the same in the browser.
         """
         warnings = []
-        for chip in self.chips:
-            if chip.bare_time and (local := chip.bare_time.astimezone(zone)).utcoffset():
-                clock = f"{chip.bare_time:%H:%M}"
-                term = chip.text.replace('"', "")
-                meant = chip.bare_time.replace(tzinfo=zone).astimezone(zone)
-                day = _DAYS.get((local.date() - datetime.now(zone).date()).days, "")
-                warnings.append(
-                    f"{chip.text} means {clock} UTC, which is {local:%H:%M}{day} here. "
-                    f"For {clock} local time, write {term}{offset_of(meant)}"
-                )
+        for chip, in_utc, in_zone in self._readings_of_times(zone):
+            local = in_utc.astimezone(zone)
+            clock = f"{in_utc:%H:%M}"
+            term = chip.text.replace('"', "")
+            day = _DAYS.get((local.date() - datetime.now(zone).date()).days, "")
+            warnings.append(
+                f"{chip.text} means {clock} UTC, which is {local:%H:%M}{day} here. "
+                f"For {clock} local time, write {term}{offset_of(in_zone)}"
+            )
         return warnings
+
+    def _readings_of_times(self, zone: tzinfo | None) -> list[tuple[Chip, datetime, datetime]]:
+        """Return each time without a zone that means another time in `zone` than in UTC."""
+        return [
+            (chip, chip.bare_time, chip.bare_time.replace(tzinfo=zone).astimezone(zone))
+            for chip in self.chips
+            if chip.bare_time and chip.bare_time.astimezone(zone).utcoffset()
+        ]
 
     def without(self, index: int) -> str:
         """Return the search without the term at `index`."""
@@ -141,9 +177,14 @@ def parse(text: str, *, now: datetime) -> Search:
     job_filter = meaning.filter()
     if job_filter is None:
         raise _refused(text, meaning.problems)
-    bare_words = tuple(term.text for term in meaning.taken if term.is_bare)
-    chips = tuple(map(meaning.chip, meaning.taken))
-    return Search(text, as_permitted(job_filter), chips, bare_words)
+    return Search(text, as_permitted(job_filter), tuple(map(meaning.chip, meaning.taken)))
+
+
+def parse_for_change(text: str, *, now: datetime) -> Search:
+    """Parse the search of an operation or a rule, in which each term needs a field."""
+    parsed = parse(text, now=now)
+    parsed.refuse_bare_words()
+    return parsed
 
 
 class _InvalidValue(Exception):
@@ -253,7 +294,7 @@ class _FilterBuilder:
         bare_time = None
         if term.word.takes == "moment" and _BARE_TIME.fullmatch(term.text):
             bare_time = time_of_day(_value_of(term), self.now, past=term.word.name != "run")
-        return Chip(term.start, term.end, term.text, name, text, frozen, bare_time)
+        return Chip(term.start, term.end, term.text, name, text, frozen, bare_time, term.is_bare)
 
     def _add_problem(self, term: SearchTerm, message: str, instead: str | None = None) -> None:
         self.problems.append(Problem(term.start, term.end, term.text, message, instead))

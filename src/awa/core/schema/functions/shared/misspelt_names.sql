@@ -58,3 +58,77 @@ LANGUAGE sql IMMUTABLE BEGIN ATOMIC
                    AND EXISTS (SELECT awa.without_letters(only_typed.letters)
                                INTERSECT SELECT awa.without_letters(only_meant.letters))));
 END;
+
+-- Returns whether a filter allows a job's names, priority and tags. Its other fields aren't tested,
+-- and neither is an argument that is null. The result is a set, so that the function is inlined.
+CREATE OR REPLACE FUNCTION awa.allows_labels(p_filter jsonb, p_kind text, p_queue text,
+                                             p_priority int, p_tags text[]) RETURNS SETOF boolean
+LANGUAGE sql IMMUTABLE BEGIN ATOMIC
+    SELECT (p_filter -> 'kind' ? p_kind AND p_filter -> 'kinds' ? p_kind
+            AND starts_with(p_kind, p_filter ->> 'kind_prefix')
+            AND p_filter -> 'queue' ? p_queue AND p_filter -> 'queues' ? p_queue
+            AND p_filter ->> 'priority' = p_priority::text
+            AND p_filter -> 'tag' ?| p_tags AND p_filter -> 'tags_any' ?| p_tags
+            AND p_filter -> 'tags_all' <@ to_jsonb(p_tags)
+            AND NOT p_filter -> 'tags_none' ?| p_tags
+            AND NOT EXISTS (
+                SELECT FROM jsonb_path_query(p_filter, '$.exclude[*]') excluded
+                 WHERE coalesce(excluded -> 'kind', excluded -> 'kinds') ? p_kind
+                    OR starts_with(p_kind, excluded ->> 'kind_prefix')
+                    OR coalesce(excluded -> 'queue', excluded -> 'queues') ? p_queue))
+           IS NOT FALSE;
+END;
+
+-- Returns the first ten of the kinds and queues that a filter excludes and Awa has never seen.
+-- bound: the whole store for each of them; other names end the search at their first occurrence
+CREATE OR REPLACE FUNCTION awa.unseen_exclusions(p_filter jsonb)
+RETURNS TABLE (noun text, name text)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT rtrim(field, 's'), typed #>> '{}'
+      FROM unnest('{kind,kinds,queue,queues}'::text[]) field,
+           jsonb_path_query(p_filter, '$.exclude[*]') excluded,
+           jsonb_path_query(excluded -> field, '$[*]') typed
+     WHERE NOT EXISTS (SELECT FROM awa.seen_names() seen
+                        WHERE seen.noun = rtrim(field, 's') AND seen.name = typed #>> '{}' OFFSET 0)
+     LIMIT 10;
+END;
+
+-- Returns the kinds or the queues that somebody who typed a name may have meant.
+-- bound: the whole store
+CREATE OR REPLACE FUNCTION awa.similar_names(p_noun text, p_typed text) RETURNS SETOF text
+LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT known.name
+      FROM (SELECT DISTINCT seen.name FROM awa.seen_names() seen
+             WHERE seen.noun = p_noun OFFSET 0) known
+     WHERE awa.is_similar_name(p_typed, known.name) ORDER BY known.name;
+END;
+
+-- Raises an error if a filter excludes a name that Awa has never seen, while it allows the labels
+-- of a job with a similar name. Keeps no lock.
+-- bound: the whole store, if the filter excludes a name that no worker has
+CREATE OR REPLACE FUNCTION awa.refuse_misspelt_exclusion(p_filter jsonb) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    suspect record;
+BEGIN
+    IF NOT p_filter ? 'exclude' THEN RETURN; END IF;
+    PERFORM awa.begin_ring_read();
+    FOR suspect IN SELECT unseen.noun, unseen.name, meant
+                     FROM awa.unseen_exclusions(p_filter) unseen,
+                          awa.similar_names(unseen.noun, unseen.name) meant LOOP
+        CONTINUE WHEN NOT EXISTS (
+            SELECT FROM awa.jobs job,
+                        awa.allows_labels(p_filter, job.kind, job.queue, job.priority, job.tags) ok
+             WHERE CASE suspect.noun WHEN 'kind' THEN job.kind ELSE job.queue END = suspect.meant
+               AND ok);
+        RAISE EXCEPTION 'Awa has never seen the excluded % %, but the filter selects the similar %',
+            suspect.noun, quote_literal(suspect.name), quote_literal(suspect.meant)
+            USING ERRCODE = '22023', COLUMN = 'filter', HINT = format(
+                'To spare those jobs, exclude %s instead. To include them, remove the exclusion.',
+                json_build_object(suspect.noun, suspect.meant));
+    END LOOP;
+    -- Rolling the block back releases its locks.
+    RAISE EXCEPTION 'release the locks' USING ERRCODE = 'AW003';
+EXCEPTION WHEN SQLSTATE 'AW003' THEN
+    RETURN;
+END $$;
