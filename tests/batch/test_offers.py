@@ -18,62 +18,88 @@ def link(element, text):
     return next(a.attributes["href"] for a in element.all("a") if a.text == text)
 
 
-@pytest.fixture
-def ended(database_url):
-    """Two failed and three cancelled jobs, and a cancelled one in the queue `stopped`."""
+async def add_refunds(conn, count, **more):
+    await add_jobs(conn, count, metadata={"_awa_compensates": 1}, **more)
 
-    async def end_jobs():
+
+@pytest.fixture
+def prepared(database_url):
+    """Two failed and three cancelled jobs, and two queues with jobs of `awa.on_cancel`."""
+
+    async def prepare():
         async with await AsyncConnection.connect(database_url, autocommit=True) as conn:
             world = await World.on(conn)
             await fail(world, 2, "no", "failed")
-            await world.cancel([*await world.enqueue(3), *await world.enqueue(1, "stopped")])
+            await world.cancel(await world.enqueue(3))
+            await add_jobs(conn, 2, queue="shop")
+            await add_refunds(conn, 3, queue="shop")
+            await add_refunds(conn, 1, queue="refunds")
 
-    asyncio.run(end_jobs())
+    asyncio.run(prepare())
 
 
 @pytest.mark.parametrize(
     ("words", "answers", "filters"),
     [
-        ("queue:default", "yy", [{"queue": "default"}]),
-        ("queue:default", "yn", [{"queue": "default", "ties_none": ["cancelled"]}]),
-        ("queue:default", "n", []),
-        ("queue:default --yes", "", [{"queue": "default"}]),
-        ("queue:stopped", "y", [{"queue": "stopped"}]),
+        ("cancel queue:shop", "yy", [{"queue": "shop"}]),
+        ("cancel queue:shop", "yn", [{"queue": "shop", "ties_none": ["compensation"]}]),
+        ("cancel queue:shop", "n", []),
+        ("cancel queue:shop --yes", "", [{"queue": "shop"}]),
+        ("cancel queue:refunds", "y", [{"queue": "refunds"}]),
+        ("retry queue:default", "y", [{"queue": "default"}]),
     ],
 )
-def test_terminal_asks_about_cancelled_jobs(
-    awa, rows, ended, answering, *, words, answers, filters
+def test_terminal_asks_separately_only_about_compensations(
+    awa, rows, prepared, answering, *, words, answers, filters
 ):
     left = answering(*answers)
-    assert awa("bulk", "retry", *words.split()).code == (0 if filters else 4)
+    assert awa("bulk", *words.split()).code == (0 if filters else 4)
     submitted = [job_filter for (job_filter,) in rows("SELECT filter FROM awa.batch_operations")]
     assert (submitted, left) == (filters, [])
 
 
-def test_terminal_shows_each_warning_once_with_its_search_term(awa, ended):
+def test_terminal_shows_each_warning_once_with_its_search_term(awa, prepared):
+    out = awa("bulk", "cancel", "queue:shop", "--preview").out
+    assert "5 jobs would be cancelled" in out
+    assert out.count("3 jobs of awa.on_cancel") == 1
+    (term,) = re.findall(r"add to the search: (\S+)", out)
+    out = awa("bulk", "cancel", f"queue:shop {term}", "--preview").out
+    assert "2 jobs would be cancelled" in out
+    assert "on_cancel" not in out
+
+
+def test_terminal_shows_the_term_that_selects_cancelled_jobs(awa, prepared):
     out = awa("bulk", "retry", "queue:default", "--preview").out
-    assert "5 jobs would be retried" in out
-    assert out.count("3 cancelled jobs") == 1
+    assert ("2 jobs would be retried" in out, out.count("3 cancelled jobs")) == (True, 1)
     (term,) = re.findall(r"add to the search: (\S+)", out)
     out = awa("bulk", "retry", f"queue:default {term}", "--preview").out
-    assert "2 jobs would be retried" in out
-    assert "cancelled jobs" not in out
+    assert "3 jobs would be retried" in out
 
 
-@pytest.mark.parametrize(("consents", "retried"), [(False, 2), (True, 5)])
-async def test_console_asks_about_cancelled_jobs(console, world, runner, consents, retried):
-    await fail(world, 2, "no", "failed")
-    await add_jobs(world.conn, 3)
-    await operate(world.conn, runner, "cancel", {}, {"queue": "default"})
-    page = await console.get(NEW, q="queue:default", op_kind="retry", check="1")
-    assert "Retry 3 more jobs?" in page.one(id="consent").text
+@pytest.mark.parametrize(("consents", "cancelled"), [(False, 2), (True, 5)])
+async def test_console_asks_about_compensations(console, conn, runner, consents, cancelled):
+    await add_jobs(conn, 2)
+    await add_refunds(conn, 3)
+    page = await console.get(NEW, q="queue:default", op_kind="cancel", check="1")
+    assert "Cancel 3 more jobs?" in page.one(id="consent").text
     if consents:
         page = await console.follow(link(page, "include them"))
-        assert (await console.follow(link(page, LEAVE_OUT))).says("2 jobs will be retried")
-    assert page.says(f"{retried} jobs will be retried")
+        assert (await console.follow(link(page, LEAVE_OUT))).says("2 jobs will be cancelled")
+    assert page.says(f"{cancelled} jobs will be cancelled")
     await console.send(page, NEW)
     await run_to_end(runner)
-    assert (await jobs_by(world.conn, "state"))["available"] == retried
+    assert (await jobs_by(conn, "state"))["cancelled"] == cancelled
+
+
+async def test_console_leaves_out_cancelled_jobs_and_can_select_them(console, world, runner):
+    await fail(world, 2, "no", "failed")
+    await world.cancel(await world.enqueue(3))
+    page = await console.get(NEW, q="queue:default", op_kind="retry", check="1")
+    selected = await console.follow(link(page.one(id="left-out"), "Change only these jobs"))
+    assert selected.says("3 jobs will be retried")
+    await console.send(page, NEW)
+    await run_to_end(runner)
+    assert await jobs_by(world.conn, "state") == {"available": 2, "cancelled": 3}
 
 
 async def test_skipped_jobs_are_left_out_and_can_be_selected(console, conn, runner):
@@ -112,7 +138,7 @@ async def test_preview_of_a_rule_offers_to_leave_jobs_out(console, conn):
 async def test_console_shows_each_duplicate_beside_the_job_that_is_kept(console, conn):
     for tenant in ("acme", "bolt"):
         await add_jobs(conn, 1, tags=[tenant])
-    page = await console.get(f"{NEW}?q=kind:work&op_kind=dedupe&dedupe.per=args&check=1")
+    page = await console.get(f"{NEW}?q=is:labelled&op_kind=dedupe&dedupe.per=args&check=1")
     duplicate, kept = page.one(class_="op-pairs").all("td")
     assert re.fullmatch("2 .* bolt", duplicate.text)
     assert re.fullmatch("1 .* acme", kept.text)
@@ -121,5 +147,5 @@ async def test_console_shows_each_duplicate_beside_the_job_that_is_kept(console,
 def test_terminal_shows_each_duplicate_with_the_job_that_is_kept(awa):
     for tenant in ("acme", "bolt"):
         awa("enqueue", "--kind", "k", "--tag", tenant)
-    out = awa("bulk", "dedupe", "kind:k", "--per", "args", "--preview").out
+    out = awa("bulk", "dedupe", "is:labelled", "--per", "args", "--preview").out
     assert re.search(r"cancel +2 .* bolt.*\n +keep +1 .* acme", out)

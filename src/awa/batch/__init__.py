@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from awa.batch.records.short_ids import complete as complete_id
     from awa.batch.rows import Consequence, Move, Times
     from awa.batch.running.trial import FLEET
+    from awa.batch.selecting.queue_limits import check as check_queue_limits
     from awa.batch.submitting.drift import PlanDrifted
     from awa.batch.wording import headline, reason_in_words, result
 else:
@@ -56,6 +57,7 @@ else:
             "awa.batch.records.short_ids": ["complete as complete_id"],
             "awa.batch.rows": ["Consequence", "Move", "Times"],
             "awa.batch.running.trial": ["FLEET"],
+            "awa.batch.selecting.queue_limits": ["check as check_queue_limits"],
             "awa.batch.submitting.drift": ["PlanDrifted"],
             "awa.batch.wording": ["headline", "reason_in_words", "result"],
         },
@@ -75,6 +77,7 @@ __all__ = [
     "Result",
     "Times",
     "approval_in_words",
+    "check_queue_limits",
     "complete_id",
     "consequences_of_job",
     "consequences_of_rule",

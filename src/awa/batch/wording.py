@@ -27,7 +27,7 @@ _REASONS: Final = {
     "finished": "already finished",
     "cancelled": "already cancelled",
     "cancelled_since": "cancelled after the retry was requested",
-    "cancelled_again": "cancelled again individually",
+    "cancelled_again": "cancelled again since",
     "not_found": "deleted",
     "noop": "needed no change",
     "filter_drift": "no longer matched the filter",
@@ -44,6 +44,7 @@ _REASONS: Final = {
     "workflow_started": "a workflow that has started",
     "workflow_continued": "its workflow has gone on without it",
     "workflow_cancelled": "its workflow is cancelled",
+    "workflow_failed": "its workflow has failed for another reason too",
     "workflow_compensated": "its on_cancel jobs were enqueued",
     "children_started": "a child that the retry revived has started",
     "workflow_child": "a child of a workflow",
@@ -60,6 +61,14 @@ _REASONS: Final = {
     "duplicate": "its work was left to another job",
     "compensation": "an on_cancel job",
     "forgotten": "previous values unknown",
+    "was_cancelled": "cancelled, perhaps on purpose",
+    "held": "would be released from a hold",
+    "labelled": "tags, context or metadata differ from the job that is kept",
+}
+_TO_INCLUDE: Final = {
+    "was_cancelled": "To retry cancelled jobs, add state:cancelled to the search.",
+    "held": "To release held jobs, add is:held to the search.",
+    "labelled": "To merge such jobs anyway, add is:labelled to the search.",
 }
 _DESTINATIONS: Final = {
     "set_kind": ("kind", "moved to the kind {to}"),
@@ -143,6 +152,7 @@ def not_changed(operation: Operation) -> list[str]:
         if reasons := operation.get("totals", {}).get(outcome):
             total = number_of_jobs(sum(reasons.values()))
             sentences.append(f"{verb} {total}: {_reasons_in_words(reasons)}.")
+            sentences += [text for reason, text in _TO_INCLUDE.items() if reason in reasons]
     if missed := operation.get("left_before_scan"):
         sentences.append(
             f"{number_of_jobs(missed)} of the preview had already started, ended or changed."

@@ -315,9 +315,9 @@ class Cancelled(Plain):
 class Duplicate(Cancelled):
     async def cancel(self, app, places):
         for place in places:
-            await app.tasks["work"].options(queue="newer").enqueue(place.n, "twin")
+            await app.tasks["work"].options(queue="newer", tags=[EXTRA]).enqueue(place.n, "twin")
         spec = {"per": "arg:n", "keep": "newest"}
-        await operate(app.conn, app.runner, "dedupe", spec, {"kind": "work"})
+        await operate(app.conn, app.runner, "dedupe", spec, {"kind": "work", "ties": ["labelled"]})
 
 
 class Unique(Plain):

@@ -76,8 +76,8 @@ async def stage(app, scene, places):
 def check_skips(place, seen, operation):
     """The preview has predicted each job that wasn't changed, and its reason."""
     predicted = Counter()
-    for consequence in seen["consequences"] if place.op_kind != "dedupe" else ():
-        if consequence["skip_reason"]:
+    for consequence in seen["consequences"]:
+        if consequence["skip_reason"] not in (None, "no_longer_duplicate"):  # which get no item
             predicted[consequence["skip_reason"]] += consequence["jobs"]
     totals = operation["totals"]
     reasons = Counter(totals.get("skipped", {})) + Counter(totals.get("errored", {}))
@@ -98,6 +98,8 @@ async def check_searches(app, place, jobs, seen):
 
 async def change(app, scene, place):
     jobs = {"tag": place.tags[0], "kind_prefix": scene.kind}
+    if place.state == "cancelled" and not isinstance(scene, SCENES["cancelled"]):
+        jobs["state"] = "cancelled"  # so that a retry doesn't skip the job
     seen = await preview(app.conn, place.op_kind, jobs, place.spec)
     await check_searches(app, place, jobs, seen)
     operation = await operate(app.conn, app.runner, place.op_kind, place.spec, jobs)
@@ -147,8 +149,8 @@ async def test_no_job_is_harmed_unless_the_preview_has_said_so(tie, database_url
     silent = [(p.op_kind, p.spec, p.state, p.is_undone) for p in harmed if tie not in warnings(p)]
     assert silent == []
     if tie == "untied":
-        assert set().union(*map(warnings, places)) == {"cancelled", "duplicate"}
-    elif tie == "duplicate":
+        assert set().union(*map(warnings, places)) == {"duplicate"}
+    elif tie in ("cancelled", "duplicate", "labelled"):
         assert harmed == []
     elif tie != "unique":
         assert harmed, "the scene shows nothing"

@@ -83,21 +83,22 @@ async def test_all_arguments_are_compared_in_any_order(conn, runner):
     assert await cancelled(conn) == [twin]
 
 
-async def test_preview_warns_if_the_kept_job_is_due_later_or_in_another_queue(conn):
+async def test_preview_warns_if_the_kept_job_is_due_at_another_time(conn):
     await add_scheduled(conn, 1, args={"n": 1})
     await add_jobs(conn, 1, args={"n": 1}, queue="other")
-    later, elsewhere = (await preview(conn, "dedupe", WORK, PER))["warnings"]
-    assert ("due later" in later, "another queue" in elsewhere) == (True, True)
-    earlier, *others = (await preview(conn, "dedupe", WORK, PER | {"keep": "newest"}))["warnings"]
-    assert ("due earlier" in earlier, others) == (True, [elsewhere])
+    (later,) = (await preview(conn, "dedupe", WORK, PER))["warnings"]
+    assert "due later" in later
+    (earlier,) = (await preview(conn, "dedupe", WORK, PER | {"keep": "newest"}))["warnings"]
+    assert "due earlier" in earlier
 
 
 async def test_all_tags_of_the_name_have_to_be_the_same(conn, runner):
     tags = [["o:1"], ["o:1", "o:2"], ["order:1"], ["order:1"], ["x", "o:2", "o:1"], ["o:1", "y"]]
     ids = [(await add(conn, "{}", tags=job_tags))[0] for job_tags in tags]
-    await operate(conn, runner, "dedupe", {"per": "tag:o"}, WORK)
+    labelled = WORK | {"ties": ["labelled"]}
+    await operate(conn, runner, "dedupe", {"per": "tag:o"}, labelled)
     assert await cancelled(conn) == ids[-2:]
-    await operate(conn, runner, "dedupe", {"per": "kind"}, WORK)
+    await operate(conn, runner, "dedupe", {"per": "kind"}, labelled)
     assert await cancelled(conn) == ids[1:]
 
 

@@ -36,7 +36,8 @@ async def test_ended_jobs_are_retried_and_the_undo_restores_them(
     times = await rows(conn, ended)
     seen = await preview(conn, "retry", WORK, {})
     assert seen["breakdown"]["state"] == {"failed": 1, "cancelled": 1, "retryable": 1}
-    done = await operate(conn, runner, "retry", {}, WORK)
+    search = WORK | {"states": ["failed", "cancelled", "retryable"]}
+    done = await operate(conn, runner, "retry", {}, search)
     assert done["totals"] == {"processed": {"changed": 3}}
     assert await jobs_by(conn, "state") == {"available": 4, "scheduled": 1}
     after = await pictures(conn)
@@ -126,7 +127,8 @@ async def test_available_jobs_are_spread_on_request(
     await add_one_in_each_state(conn)
     await add_jobs(conn, 2, concurrency_key="one at a time")
     before = await pictures(conn)
-    where = {"ids": list(range(1, 100))} if by_id else WORK
+    states = ["failed", "cancelled", "retryable", "available"]
+    where = {"ids": list(range(1, 100))} if by_id else WORK | {"states": states}
     spec = {"available": True, "spread_seconds": 60_000}
     assert (await preview(conn, "retry", where, spec))["total_matched"] == 6
     done = await operate(conn, runner, "retry", spec, where)

@@ -28,6 +28,7 @@ from tests.rules import kit as rules
 pytestmark = [pytest.mark.storage, pytest.mark.usefixtures("no_failed_chunks")]
 
 SLOW = {"queue": "slow", "priority": 4}
+ANY_STATE = WORK | {"states": ["failed", "cancelled", "retryable", "available"]}
 UNIQUE = {"unique_opts": {"by_queue": True}}
 CONFLICT = {"errored": {"unique_conflict": 1}}
 OUTCOMES = ("failed", "cancelled", "retried")
@@ -63,7 +64,7 @@ def ties(seen):
 async def test_jobs_get_the_new_values_and_each_undo_reverses_the_last(conn, runner, spec):
     await add_one_in_each_state(conn)
     before = await everything(conn)
-    done = await operate(conn, runner, "retry", spec, WORK)
+    done = await operate(conn, runner, "retry", spec, ANY_STATE)
     assert done["totals"] == {"processed": {"changed": 4 if "available" in spec else 3}}
     after = await everything(conn)
     for job in after[0][:3]:
@@ -93,7 +94,7 @@ async def test_job_cannot_start_in_its_old_queue(conn, connect, runner, world, o
 
 async def test_worker_of_the_old_queue_finds_nothing_between_the_steps(conn, runner, world):
     jobs = [await job_after(conn, outcome) for outcome in OUTCOMES] + await fail(conn, 150)
-    await submit(conn, "retry", WORK, SLOW)
+    await submit(conn, "retry", ANY_STATE, SLOW)
     while await runner.step():
         assert await world.claim_ids() == []
     await run_to_end(runner)
@@ -138,7 +139,7 @@ async def test_job_stays_if_its_unique_key_is_taken_in_the_new_queue(conn, runne
 @pytest.mark.parametrize("outcome", OUTCOMES)
 async def test_unique_key_moves_along_and_only_a_waiting_job_needs_it_back(conn, runner, outcome):
     job = await job_after(conn, outcome, **UNIQUE)
-    done = await operate(conn, runner, "retry", SLOW, WORK)
+    done = await operate(conn, runner, "retry", SLOW, ANY_STATE)
     (newer,) = await add_jobs(conn, 1, **UNIQUE)
     holders = "SELECT array_agg(job_id ORDER BY job_id) FROM awa.unique_keys"
     assert await value(conn, holders) == [job, newer]
@@ -169,7 +170,7 @@ async def test_ordered_jobs_get_a_shard_of_the_new_queue_and_their_old_one_back(
         await world.cancel(await add_jobs(conn, 1, ordering_key=key))
     shards = "SELECT (awa.stored_keys(id)).route_shard FROM awa.jobs ORDER BY id"
     before = await rows(conn, shards)
-    done = await operate(conn, runner, "retry", SLOW, WORK)
+    done = await operate(conn, runner, "retry", SLOW, ANY_STATE)
     assert await rows(conn, shards) == [{"route_shard": 0}] * 6 != before
     await undone(conn, runner, done)
     assert await rows(conn, shards) == before

@@ -36,7 +36,8 @@ def ask(
     has_turn = turn.applies_to(preview)
     out.show(preview_page(turn.to_show(preview), max_jobs))
     kind = KINDS.get(preview["op_kind"])
-    if not (jobs or preview.get("unreachable") or (kind and kind.erases_records)):
+    decides = preview.get("reselected", 0) != 0 or (kind and kind.erases_records)
+    if not (jobs or decides or preview.get("unreachable")):
         out.say("There is nothing to change, so nothing was submitted.")
         raise NothingToChange
     jobs = min(jobs, max_jobs or jobs)

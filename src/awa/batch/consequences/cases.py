@@ -27,12 +27,14 @@ class Case:
     text: str
     """The sentence. `{jobs}` is their number, and `{detail}` the `detail` of one of them."""
     when: str = "$tie"
-    """The condition. `$tie` stands for the tie's own condition."""
+    """The condition. `$tie` stands for the tie's own, and `$operation` for the filter's."""
     _: KW_ONLY
     skips: str | None = None
     """The reason that their items get."""
     is_checked_by_kind: bool = False
     """True if the SQL that changes the jobs has to decide this itself, so `when` only predicts."""
+    is_compared: bool = False
+    """True if the skipped jobs are among the duplicates, and not left out before the comparison."""
     detail: str = "''"
     """A text about the job. The case doesn't apply if it is null."""
     counts_others: bool = False
@@ -47,6 +49,8 @@ class Case:
     """The cheap condition for `$tie`, if the case is about similar jobs that lack the tie."""
     without: str | None = None
     """The search term that leaves out those jobs."""
+    only: str | None = None
+    """The search term that selects the skipped jobs, if it is more familiar than `is:`."""
     if_sets: tuple[str, ...] = ()
     """The case applies only if the change can set one of these columns."""
     with_field: str | None = None
@@ -57,8 +61,6 @@ class Case:
     """False if the jobs needn't have the tie before the change, so no term leaves them out."""
     needs_consent: bool = False
     stops: Stop | None = None
-    is_usual: bool = False
-    """True if `when` is only the tie, and so many jobs have it that it gets a hint of its own."""
     if_named: bool | None = None
     """True if it only applies when the filter names the tie, and false if only when it doesn't."""
     if_excludes: str | None = None

@@ -2,16 +2,18 @@
 
 from collections import defaultdict
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final
+
+from psycopg import sql
 
 from awa.batch.consequences.cases import AFFECTED, Case
 from awa.batch.consequences.table import TABLE
 from awa.batch.kinds.base import Kind
 from awa.batch.kinds.effects import Effect
 from awa.core.query.filter import JobFilter
-from awa.core.query.ties import TIES
+from awa.core.query.ties import COLUMNS, TIES
 
 _NO_SKIP_REASON: Final = "NULL::text"
 
@@ -50,6 +52,22 @@ class Applied:
         """True if chunks and rules skip the jobs because of this case."""
         return self.case.skips is not None and not self.case.is_checked_by_kind
 
+    @property
+    def is_in_skip_reason(self) -> bool:
+        """True if the case is enforced, and the job's own row decides it."""
+        return self.is_enforced and self.hint is None and not self.case.is_compared
+
+    @property
+    def is_looked_up(self) -> bool:
+        """True if the case is enforced, and chunks look up each job that passes its hint."""
+        return self.is_enforced and self.hint is not None
+
+    @property
+    def is_counted_skip(self) -> bool:
+        """True if it skips selected jobs. A dedupe doesn't select those that it can't compare."""
+        is_left_out = self.effect == Effect.MERGES and not self.case.is_compared
+        return self.case.skips is not None and not is_left_out
+
 
 @dataclass(frozen=True, slots=True)
 class Group:
@@ -59,8 +77,6 @@ class Group:
     cases: tuple[Applied, ...]
     is_costly: bool = False
     is_skipping: bool = False
-    is_exact: bool = False
-    """True if the only case applies to every job with the hint that isn't skipped."""
 
 
 def cases_of(effects: Effect) -> Iterator[Applied]:
@@ -84,7 +100,7 @@ class Change:
         """The cases that apply."""
         excluded = () if self.filter is None else self.filter.ties_none or ()
         return [
-            applied
+            self._with_operation(applied)
             for applied in cases_of(self.spec.effects)
             if applied.case.in_rules in (None, self.is_rule)
             and applied.case.if_named in (None, self._names(applied.tie))
@@ -99,19 +115,17 @@ class Change:
     def groups(self) -> list[Group]:
         """The cases by the statement that counts them."""
         cheap = [applied for applied in self.cases if applied.hint is None]
-        skips = tuple(applied for applied in cheap if applied.case.skips)
-        usual = [(applied,) for applied in cheap if applied.case.is_usual]
-        warnings = tuple(
-            applied for applied in cheap if not (applied.case.skips or applied.case.is_usual)
+        skips = tuple(
+            applied for applied in cheap if applied.case.skips and not applied.case.is_compared
         )
+        others = tuple(applied for applied in cheap if applied not in skips)
         costly = defaultdict(list)
         for applied in self.cases:
             if applied.hint is not None:
                 costly[applied.hint].append(applied)
         groups = [
             Group(_any_tie(skips), skips, is_skipping=True),
-            Group(_any_tie(warnings), warnings),
-            *(Group(_any_tie(cases), cases, is_exact=True) for cases in usual),
+            Group(_any_tie(others), others),
             *(Group(hint, tuple(cases), is_costly=True) for hint, cases in costly.items()),
         ]
         return [group for group in groups if group.cases]
@@ -139,9 +153,33 @@ class Change:
         reasons = [
             f"WHEN {applied.when} THEN '{applied.case.skips}'"
             for applied in self.cases
-            if applied.is_enforced
+            if applied.is_in_skip_reason
         ]
         return f"CASE {' '.join(reasons)} END" if reasons else _NO_SKIP_REASON
+
+    @property
+    def look_up_hint(self) -> str:
+        """A cheap condition, false if `looked_up_reason` is the same as `skip_reason`."""
+        hints = (f"({applied.hint})" for applied in self.cases if applied.is_looked_up)
+        return f"({' OR '.join(hints) or 'false'})"
+
+    @property
+    def looked_up_reason(self) -> str:
+        """As `skip_reason`, but also with the reasons that cost a query for each job."""
+        after = ", ".join(f"{self.spec.after.get(name, f'j.{name}')} AS {name}" for name in COLUMNS)
+        reasons = [
+            f"CASE WHEN {applied.hint} THEN"
+            f" (SELECT '{applied.case.skips}' FROM (SELECT {after}) n WHERE {applied.when}) END"
+            for applied in self.cases
+            if applied.is_looked_up
+        ]
+        return f"coalesce({', '.join([self.skip_reason, *reasons])})"
+
+    def _with_operation(self, applied: Applied) -> Applied:
+        """Return a case whose condition has the filter's operation in place of `$operation`."""
+        operation = sql.quote(self.filter and self.filter.operation_id)
+        when = applied.case.when.replace("$operation", operation)
+        return replace(applied, case=replace(applied.case, when=when))
 
     def _sets(self, column: str) -> bool:
         """Return whether the spec has a new value for a column. An undo can restore any."""
@@ -155,9 +193,8 @@ class Change:
         if self.filter is None:
             return True
         conditions = self.filter.given()
-        return tie in conditions.get("ties", ()) or not conditions.keys().isdisjoint(
-            TIES[tie].named_by
-        )
+        has_term = not {tie, *TIES[tie].subsets}.isdisjoint(conditions.get("ties", ()))
+        return has_term or not conditions.keys().isdisjoint(TIES[tie].named_by)
 
 
 def _any_tie(cases: tuple[Applied, ...]) -> str:

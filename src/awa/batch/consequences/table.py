@@ -10,6 +10,7 @@ A `Case` is a sentence and an SQL condition, and `cases.py` describes its option
 - `j` is the job now, and `n` has its values after the change.
 - `k` is the job that a dedupe keeps in place of `j`.
 - `$tie` is true if `j` has the row's tie. This is the default condition.
+- `$operation` is the ID in the search's term `operation:`, or null.
 - `b` and `a` are the rules that match the job before and after the change. `b.holds` is true
   for a hold, and for any other rule that has parked the job.
 
@@ -27,6 +28,7 @@ from typing import Final
 from awa.batch.consequences.cases import (
     CARRIES,
     ENDED,
+    MOVED,
     WILL_WAIT,
     Case,
     Cell,
@@ -80,6 +82,23 @@ _STOPPED_BY_RULE: Final = Stop(
     "a rule would cancel jobs after this change",
     f"(SELECT EXISTS (SELECT FROM awa.active_rules r WHERE r.action = 'cancel')) AND NOT {ENDED}",
 )
+# Looking up the rules of each job is slow, and a move only escapes a hold that reads these fields.
+_HOLDS_BY_ROUTE: Final = (
+    "FROM awa.active_rules r WHERE r.action = 'hold' AND r.guards_up_to IS NULL"
+    " AND r.filter ?| '{queue,queues,priority,text,exclude}'"
+)
+_STAYS_HELD: Final = Case(
+    "This skips {jobs} that it would release from a hold: awa rule show {detail}",
+    f"{MOVED} AND EXISTS (SELECT FROM {_RULES_BEFORE} b WHERE b.action = 'hold')"
+    f" AND NOT EXISTS (SELECT FROM {_RULES_AFTER} a WHERE a.action = 'hold')",
+    skips="held",
+    detail=f"(SELECT min(b.rule_id::text) FROM {_RULES_BEFORE} b WHERE b.action = 'hold')",
+    hint=f"EXISTS (SELECT {_HOLDS_BY_ROUTE}) AND (j.queue IN (SELECT unnest(r.queues)"
+    f" {_HOLDS_BY_ROUTE}) OR EXISTS (SELECT {_HOLDS_BY_ROUTE} AND r.queues IS NULL))",
+    if_sets=("queue", "priority"),
+    if_named=False,
+    in_rules=False,
+)
 _RULE_CASES: Final[Cell] = (
     _escapes_rule("b.holds", in_rules=False, has_search=True),
     _escapes_rule(
@@ -118,6 +137,13 @@ _HAS_OWN_EXPIRY: Final = "j.metadata ? '_awa_expires'"
 
 _RUNS_TWICE: Final = Case(
     "This brings back {jobs} whose work was left to another job, so that work may be done twice."
+)
+# The term `operation:` doesn't name the jobs that somebody else has cancelled since that operation.
+_NAMED_UNTIL: Final = (
+    "(SELECT max(CASE WHEN awa.kind_is(o.op_kind, 'cancels') THEN 'infinity'"
+    " WHEN o.undo_of IS NOT NULL THEN coalesce(o.finalized_at, 'infinity')"
+    " ELSE o.submitted_at END) FROM awa.batch_operations o"
+    " WHERE $operation IS NOT NULL AND o.id = ANY (awa.operation_chain($operation)))"
 )
 _IS_KEPT: Final = "j.id <@ (SELECT awa.jobs_kept_by_dedupes())"
 _KEPT_ENDS: Final = Case(
@@ -190,7 +216,8 @@ TABLE: Final[dict[str, Row]] = {
                 f" awa.rules_of_job({columns_of('x')}) r WHERE x.id = k.id AND r.holds)",
             ),
         ),
-        RERUNS | RESTORES | EDITS | MOVES | TIMES: _RULE_CASES,
+        RERUNS | MOVES: (_STAYS_HELD, *_RULE_CASES),
+        RESTORES | EDITS | TIMES: _RULE_CASES,
         STOPS | DELETES: CARRIES,
     },
     "later": {
@@ -282,13 +309,19 @@ TABLE: Final[dict[str, Row]] = {
     "labelled": {
         MERGES: (
             Case(
-                "The tags, metadata or headers of {jobs} differ from those of the job that is "
-                "kept, so this may merge the work of different tenants. To keep them apart, run it "
-                "for one tenant at a time: add a term such as context:tenant=acme, "
-                "meta:celery._schema_name=acme or tag:tenant:acme to the search.",
-                "NOT (j.tags @> k.tags AND j.tags <@ k.tags) OR j.metadata <> k.metadata"
-                " AND awa.own_metadata(j.metadata) <> awa.own_metadata(k.metadata)",
+                "This skips {jobs} whose tags, context or metadata differ from those of the job "
+                "that is kept, so the work may be another tenant's.",
+                "j.has_other_labels",
+                skips="labelled",
+                is_compared=True,
+                if_named=False,
+            ),
+            Case(
+                "The tags, context or metadata of {jobs} differ from those of the job that is "
+                "kept, so this may merge the work of different tenants.",
+                "j.has_other_labels",
                 has_search=False,
+                if_named=True,
             ),
         ),
         STOPS | DELETES | RERUNS | RESTORES | EDITS | MOVES | TIMES: CARRIES,
@@ -353,7 +386,7 @@ TABLE: Final[dict[str, Row]] = {
         ),
         STOPS | DELETES | MOVES: CARRIES,
     },
-    **FLOWS,
+    # A skipped job counts for its first reason, and chunks test these two before the kind's own.
     "duplicate": {
         RERUNS: (
             Case(
@@ -368,6 +401,20 @@ TABLE: Final[dict[str, Row]] = {
         STOPS | DELETES: (_KEPT_ENDS,),
         MERGES | EDITS | MOVES | TIMES: CARRIES,
     },
+    "cancelled": {
+        RERUNS: (
+            Case(
+                "This skips {jobs}, which somebody may have stopped on purpose.",
+                f"$tie AND (j.finalized_at <= {_NAMED_UNTIL}) IS NOT TRUE",
+                skips="was_cancelled",
+                noun="cancelled job",
+                only="state:cancelled",
+                if_named=False,
+            ),
+        ),
+        STOPS | MERGES | DELETES | RESTORES | EDITS | MOVES | TIMES: CARRIES,
+    },
+    **FLOWS,
     "copy": {
         RERUNS: (
             Case(
@@ -390,18 +437,6 @@ TABLE: Final[dict[str, Row]] = {
                 hint="j.state <> 'completed' AND j.metadata ? '_awa_workflow'"
                 " AND (SELECT awa.has_rerun_from_step())",
                 without_field="from_step",
-            ),
-        ),
-        STOPS | MERGES | DELETES | RESTORES | EDITS | MOVES | TIMES: CARRIES,
-    },
-    "cancelled": {
-        RERUNS: (
-            Case(
-                "This includes {jobs}, which somebody may have stopped on purpose.",
-                noun="cancelled job",
-                needs_consent=True,
-                is_usual=True,
-                if_named=False,
             ),
         ),
         STOPS | MERGES | DELETES | RESTORES | EDITS | MOVES | TIMES: CARRIES,

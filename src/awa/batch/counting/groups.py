@@ -78,11 +78,20 @@ async def read(conn: Connection, change: Change, jobs: Candidates, *, hints: boo
 async def without_skipped(
     conn: Connection, change: Change, jobs: Candidates, counted: Sequence[Counted]
 ) -> Candidates:
-    """Return the jobs without those that the kind's own SQL will skip, which no group shows."""
-    skips = [case.applied for case in counted if case.jobs and case.applied.case.is_checked_by_kind]
-    if not skips or jobs.before_comparison:
+    """Return the jobs without the skipped ones, if there are any that no group shows."""
+    found = (case.applied for case in counted if case.jobs and case.applied.is_counted_skip)
+    skips = [applied for applied in found if not applied.is_in_skip_reason]
+    if not skips:
         return jobs
-    cases = (f"CASE WHEN {skip.hint or 'true'} THEN {skip.condition} END" for skip in skips)
-    fragments = {"is_skipped": sql.SQL(" OR ".join(cases)), "after": values_after(change)}
+    cases = [
+        f"CASE WHEN {skip.hint or 'true'} THEN {skip.condition} END"
+        for skip in skips
+        if not skip.is_looked_up
+    ]
+    fragments = {
+        "skip_reason": sql.SQL(change.looked_up_reason),
+        "is_skipped": sql.SQL(" OR ".join(cases) or "false"),
+        "after": values_after(change),
+    }
     (row,) = await jobs.read(conn, "consequences/not_skipped", fragments)
     return jobs.only(row["ids"])

@@ -9,7 +9,7 @@ from awa.batch.counting.count import count
 from awa.batch.counting.tally import Tally
 from awa.batch.kinds.base import Kind
 from awa.batch.rows import FilterCost, Unmatched
-from awa.batch.selecting import prefetched, unchecked
+from awa.batch.selecting import prefetched, queue_limits, unchecked
 from awa.batch.selecting.candidates import Candidates, candidates, matching
 from awa.batch.selecting.plan import ParsedOperation
 from awa.core.db.run import Connection
@@ -69,6 +69,7 @@ async def count_selection(
     """Count the jobs of a search. With `rule`, the consequences are those of such a rule."""
     operation, among = selection.operation, selection.among
     spec = operation.spec
+    await queue_limits.check(conn, spec, operation.filter, is_rule=rule is not None)
     ineligible = left_out.LeftOut(conn, spec, operation.filter, among)
     counted = await count(
         conn,

@@ -1,8 +1,8 @@
 """The kind `dedupe`: keep one of the waiting jobs that have the same value, and cancel the rest."""
 
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Final, Literal, Self
 
-from pydantic import Field
+from pydantic import Field, PrivateAttr
 
 from awa.batch.kinds.base import Kind, Read, number_of_jobs, register
 from awa.batch.kinds.changes import Changes
@@ -11,10 +11,10 @@ from awa.batch.kinds.sources import DUPLICATES
 from awa.core.django_calls import OPTION_FIELDS
 from awa.core.errors import FieldProblem, Forbidden
 from awa.core.pydantic_errors import checked_by
+from awa.core.query.filter import JobFilter
 from awa.core.query.paths import NESTED
 from awa.core.query.redaction.masking import hidden_from_filters
 from awa.core.query.rule_values import PER_EXAMPLES, check_per, is_hidden, may_name_hidden_key
-from awa.core.warning_codes import Code, Coded
 
 ALL_ARGS: Final = "args"
 _NESTED: Final = f"{NESTED}:"
@@ -30,7 +30,9 @@ def _check_per(per: str) -> str:
 
 @register
 class Dedupe(Kind):
-    """In each group of duplicate jobs, one job is kept and the others are cancelled."""
+    """In each group of duplicate jobs, one job is kept and the others are cancelled. Jobs whose
+    tags, context or metadata differ are kept apart, unless the search has is:labelled.
+    """
 
     name = sql = "dedupe"
     changes = Changes("errors", "finalized_at", to=["cancelled"])
@@ -45,11 +47,6 @@ class Dedupe(Kind):
     has_noops = False
     leads_to_runs = False
     holds_by_default = True
-    fleet_warning = Coded(
-        Code.ROUTINE,
-        "Each database is searched on its own, and keeps one job for each value. Jobs in "
-        "different databases are never duplicates.",
-    )
 
     per: Annotated[str, checked_by(_check_per)] = Field(
         title="Value that duplicates share",
@@ -69,12 +66,23 @@ class Dedupe(Kind):
         },
     )
 
+    _merges_labels: bool = PrivateAttr(default=False)
+
+    def for_filter(self, job_filter: JobFilter) -> Self:
+        spec = self.model_copy()
+        spec._merges_labels = "labelled" in (job_filter.ties or ())
+        return spec
+
     @property
     def _path(self) -> str:
         return self.per.removeprefix(_NESTED)
 
     def params(self) -> dict[str, Any]:
-        return {"per": self.per, "keeps_newest": self.keep == "newest"}
+        return {
+            "per": self.per,
+            "keeps_newest": self.keep == "newest",
+            "merges_labels": self._merges_labels,
+        }
 
     def preview_params(self) -> dict[str, Any]:
         """Compare no hidden values, because a duplicate would confirm a guess."""
@@ -98,7 +106,6 @@ class Dedupe(Kind):
         sentences = {
             "differing": "The arguments of {jobs} differ from those of the job that is kept.",
             "earlier": "For {jobs}, the job that is kept is due later, so the work is postponed.",
-            "elsewhere": "For {jobs}, the job that is kept waits in another queue.",
             "lacking": "This leaves out {jobs} without a value for {per}.",
         }
         warnings = [

@@ -11,16 +11,32 @@ SELECT r.*
 -- Returns the matching jobs of which another one is kept. The `note` of each names that job.
 -- index: the indexes of {jobs}
 -- bound: the backlog; sorts the matching jobs
--- params: per, keeps_newest, and the parameters of the filter
+-- params: per, keeps_newest, merges_labels, and the parameters of the filter
+-- A job is a duplicate of the first job with its value and its labels. If it is that job itself, but
+-- not the first with its value, it `has_other_labels`, and is returned so that it counts as skipped.
 SELECT k.*, jsonb_build_object('duplicate_of', k.kept_id) AS note
-  FROM (SELECT c.*, first_value(c.id) OVER kept AS kept_id,
-               first_value(c.created_at) OVER kept AS kept_created_at,
-               first_value(c.run_at) OVER kept AS kept_run_at,
-               first_value(c.tags) OVER kept AS kept_tags,
-               first_value(c.metadata) OVER kept AS kept_metadata
-          FROM (SELECT j.*, awa.compared_value(%(per)s::text, j.tags, j.args, j.metadata) AS value
-                  FROM {jobs} j WHERE {filter} OFFSET 0) c
-         WHERE c.value IS NOT NULL
+  FROM (SELECT c.*,
+               CASE WHEN c.has_twin THEN c.twin_id ELSE first_value(c.id) OVER kept END AS kept_id,
+               CASE WHEN c.has_twin THEN c.twin_created_at
+                    ELSE first_value(c.created_at) OVER kept END AS kept_created_at,
+               CASE WHEN c.has_twin THEN c.twin_run_at
+                    ELSE first_value(c.run_at) OVER kept END AS kept_run_at,
+               CASE WHEN c.has_twin THEN c.twin_metadata
+                    ELSE first_value(c.metadata) OVER kept END AS kept_metadata,
+               NOT c.has_twin AND c.labels <> first_value(c.labels) OVER kept AS has_other_labels
+          FROM (SELECT v.*, NOT %(merges_labels)s AND v.id <> first_value(v.id) OVER twins AS has_twin,
+                       first_value(v.id) OVER twins AS twin_id,
+                       first_value(v.created_at) OVER twins AS twin_created_at,
+                       first_value(v.run_at) OVER twins AS twin_run_at,
+                       first_value(v.metadata) OVER twins AS twin_metadata
+                  FROM (SELECT j.*, awa.compared_labels(j.tags, j.metadata) AS labels,
+                               awa.compared_value(%(per)s::text, j.tags, j.args, j.metadata) AS value
+                          FROM {jobs} j WHERE {filter} OFFSET 0) v
+                 WHERE v.value IS NOT NULL
+                WINDOW twins AS (PARTITION BY v.value COLLATE "C", v.kind COLLATE "C",
+                                              v.labels COLLATE "C"
+                                 ORDER BY CASE WHEN %(keeps_newest)s THEN -v.id ELSE v.id END
+                                 ROWS UNBOUNDED PRECEDING)) c
         WINDOW kept AS (PARTITION BY c.value COLLATE "C", c.kind COLLATE "C"
                         ORDER BY CASE WHEN %(keeps_newest)s THEN -c.id ELSE c.id END
                         ROWS UNBOUNDED PRECEDING)) k
@@ -29,25 +45,25 @@ SELECT k.*, jsonb_build_object('duplicate_of', k.kept_id) AS note
 
 -- name: dedupe_findings
 -- Counts the matching jobs without a value, and the duplicates that differ from their kept
--- job in their arguments, their due time or their queue.
+-- job in their arguments or their due time.
 -- index: the indexes of {jobs}
 -- bound: the backlog; sorts the matching jobs
--- params: per, keeps_newest, compares_args, and the parameters of the filter
+-- params: per, keeps_newest, merges_labels, compares_args, and the parameters of the filter
 SELECT count(*) FILTER (WHERE NOT k.is_compared) AS lacking,
        count(*) FILTER (WHERE k.is_compared AND k.has_other_args) AS differing,
-       count(*) FILTER (WHERE k.is_compared AND k.is_earlier) AS earlier,
-       count(*) FILTER (WHERE k.is_compared AND k.is_elsewhere) AS elsewhere
+       count(*) FILTER (WHERE k.is_compared AND k.is_earlier) AS earlier
   FROM (SELECT c.value IS NOT NULL AS is_compared,
                c.digest <> first_value(c.digest) OVER kept AS has_other_args,
-               greatest(c.run_at, now()) < first_value(c.run_at) OVER kept AS is_earlier,
-               c.queue <> first_value(c.queue) OVER kept AS is_elsewhere
-          FROM (SELECT j.id, j.kind, j.queue, j.run_at,
+               greatest(c.run_at, now()) < first_value(c.run_at) OVER kept AS is_earlier
+          FROM (SELECT j.id, j.kind, j.run_at,
                        awa.compared_value(%(per)s::text, j.tags, j.args, j.metadata) AS value,
+                       CASE WHEN NOT %(merges_labels)s
+                            THEN awa.compared_labels(j.tags, j.metadata) END AS labels,
                        CASE WHEN %(compares_args)s AND awa.args_are_small(j.args)
                             THEN jsonb_hash_extended(awa.compared_args(awa.readable_args(j.args)),
                                                      0) END AS digest
                   FROM {jobs} j WHERE {filter} OFFSET 0) c
-        WINDOW kept AS (PARTITION BY c.value COLLATE "C", c.kind COLLATE "C"
+        WINDOW kept AS (PARTITION BY c.value COLLATE "C", c.kind COLLATE "C", c.labels COLLATE "C"
                         ORDER BY CASE WHEN %(keeps_newest)s THEN -c.id ELSE c.id END
                         ROWS UNBOUNDED PRECEDING)) k
 

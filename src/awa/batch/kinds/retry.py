@@ -43,19 +43,24 @@ def route_words(queue: str | None, priority: int | None) -> list[str]:
 
 @register
 class Retry(Kind):
-    """Failed and cancelled jobs run again, and retryable ones run now. Dead letters are skipped."""
+    """Failed jobs run again, and retryable ones run now. Dead letters are skipped, and so are
+    cancelled jobs unless the search names that state, their IDs or their operation.
+    """
 
     name = "retry"
     changes = Changes("queue", "priority", "attempt", "max_attempts", "run_at", to=DUE)
     title = "Retry"
-    summary = "Retry the failed and cancelled jobs of a search."
+    summary = "Retry the failed jobs of a search."
     python_help: ClassVar = {
         "available": "Also include jobs whose retry is already due.",
         "priority": "With `queue` or `preview`, the jobs' new priority. Otherwise, the operation's "
         "own priority.",
     }
     command_note = "Offers its dead letters too."
-    command_details = "Failed and cancelled jobs run again, and retryable ones run now."
+    command_details = (
+        "Failed jobs run again, and retryable ones run now. Cancelled jobs are skipped unless the "
+        "search names that state, their IDs or their operation."
+    )
     help_rank = 1
     verb = ("Retry", "Retrying", "retried")
     icon = "retry"

@@ -230,7 +230,8 @@ def _field_problem(spec: Kind, job_filter: JobFilter, error: ValidationError) ->
     if spec_problems := [
         refused for refused in error.fields if refused.field in spec.spec_fields()
     ]:
-        return {f"{spec.name}.{refused.field}": refused.message for refused in spec_problems}
+        hint = f"; {error.hint}" if error.hint else ""
+        return {f"{spec.name}.{refused.field}": refused.message + hint for refused in spec_problems}
     return {"q": ". ".join(filter(None, [error.message, error.hint]))}
 
 

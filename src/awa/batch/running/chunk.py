@@ -16,6 +16,7 @@ from psycopg import sql
 from psycopg.types.json import Jsonb
 
 from awa.batch.consequences.change import Change
+from awa.batch.erasing import descendants
 from awa.batch.operation import BatchOperation, ItemState, operation_from_row
 from awa.batch.selecting.plan import ParsedOperation
 from awa.core.db import run
@@ -125,6 +126,8 @@ def change_statement(parsed: ParsedOperation, params: dict[str, Any]) -> Stateme
     """Return the statement `change` of `chunk.sql`, with the filter and the kind filled in."""
     changeable = parsed.filter.model_copy(update=dict.fromkeys(CONSTANT_FIELDS + KIND_FIELDS))
     predicate = compile_filter(changeable, recheck=True, ids=False, stored=True)
+    if parsed.spec.erases_records:
+        predicate = descendants.or_descendant(predicate)
     kind_conditions = {
         name: value for name, value in parsed.filter.given().items() if name in KIND_FIELDS
     }
@@ -140,7 +143,12 @@ def change_statement(parsed: ParsedOperation, params: dict[str, Any]) -> Stateme
         filter=predicate.sql,
         kind_filter=kind_predicate.sql,
         skip_reason=sql.SQL(change.skip_reason),
+        look_up_hint=sql.SQL(change.look_up_hint),
+        looked_up_reason=sql.SQL(change.looked_up_reason),
         jobs=sql.Identifier("locked_jobs" if needs_rows else "locked_job_summaries"),
+        whole_jobs=run.statement("running/jobs_of_items")
+        if parsed.spec.jobs.has_history
+        else sql.Identifier("locked_jobs"),
         alike=run.statement(ALIKE.get(parsed.spec.statement, "running/none_alike")),
         apply=apply,
     )

@@ -34,7 +34,10 @@ SELECT awa.pick_chunk(%(id)s, %(cursor)s, %(walk)s, %(rows)s, %(ended)s, %(pause
 --   filter       j.queue = 'email': the operation's filter, without conditions on the job's kind
 --   kind_filter  true: the conditions on the job's kind
 --   skip_reason  null, unless batch/consequences skips jobs that have a dependency (a "tie")
+--   look_up_hint, looked_up_reason
+--                whether a hold rule reads the queue, and then 'held' if the move would release `j`
 --   jobs         locked_job_summaries; locked_jobs if the filter needs more columns
+--   whole_jobs   locked_jobs; jobs_of_items for kinds that take completed jobs without a lock
 --   alike        relocate_alike in kinds/relocate.sql; none_alike for other kinds of operation
 --   apply        the operation's own statement: relocate, in the same file
 -- The statements in batch/kinds read chunk, intact_chunk, skipped_jobs, jobs_to_change and
@@ -139,6 +142,12 @@ skip_reasons AS (
     SELECT j.id, CASE WHEN {filter} THEN {skip_reason} ELSE 'filter_drift' END, NULL
       FROM {jobs} j
      WHERE ({filter} AND {skip_reason} IS NULL) IS NOT TRUE
+    UNION ALL
+    -- The job has a dependency that must be looked up. The rows are read only if any job can.
+    SELECT id, reason, NULL
+      FROM (SELECT j.id, {looked_up_reason} AS reason FROM {whole_jobs} j WHERE {look_up_hint}
+            OFFSET 0) looked_up
+     WHERE reason IS NOT NULL
     UNION ALL
     -- The job's kind no longer matches. Only set_kind and its undo change a kind, so the rows are
     -- read only if such an operation has been active since this one was submitted.
@@ -280,6 +289,12 @@ SELECT (updated.operation).*, updated.locked_s, updated.awaited_s, totals.sums, 
        operation_progress,
        awa.account_chunk(%(id)s, %(runner)s, totals.sums, chunk.taken, chunk.cursor, chunk.pause_s,
                          operation_progress.spread_from) updated
+
+
+-- name: jobs_of_items
+-- The jobs of a chunk's items, whether or not they are locked.
+-- index: the indexes of awa.job_places
+(SELECT * FROM awa.job_places WHERE id = ANY ((SELECT items FROM chunk)::bigint[]))
 
 
 -- name: none_alike

@@ -28,7 +28,7 @@ from awa.batch.running.chunk import ChunkDone, first_pending, give_up_on, run_ch
 from awa.batch.running.order import Neighbours
 from awa.batch.running.scan import Scan
 from awa.batch.running.time_shares import TimeShares
-from awa.batch.selecting import missing_step
+from awa.batch.selecting import missing_step, queue_limits
 from awa.batch.selecting.candidates import candidates
 from awa.batch.selecting.plan import ParsedOperation
 from awa.batch.submitting import holding
@@ -140,6 +140,11 @@ async def begin(conn: Connection, operation: BatchOperation, context: StepContex
             await context.set_state(conn, operation, OperationState.CANCELLED, reason=reason)
         return
     if (parsed := await _parse_or_fail(conn, operation, context)) is None:
+        return
+    try:  # SQL doesn't check this, and the limits or the workers may have changed since
+        await queue_limits.check(conn, parsed.spec, parsed.filter)
+    except ValidationError as problem:
+        await context.fail(conn, operation, f"{problem.message}; {problem.hint}")
         return
     needed_no_approval = (
         operation.approval.get("state") == "not_needed" and operation.undo_of is None

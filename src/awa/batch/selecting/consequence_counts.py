@@ -6,20 +6,19 @@ further statement. Cases that look up each job are counted in a sample if there 
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from psycopg import sql
 
 from awa.batch.consequences.change import Applied, Change, Group
-from awa.batch.kinds.effects import Effect
 from awa.batch.selecting.candidates import Candidates, Counts, values_after
 from awa.batch.selecting.plan import Count
 from awa.core.db import run
 from awa.core.db.run import Connection
 
 SAMPLE_MAX_JOBS: Final = 5_000
-_KEPT_COLUMNS: Final = ("id", "created_at", "run_at", "tags", "metadata")
+_KEPT_COLUMNS: Final = ("id", "created_at", "run_at", "metadata")
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,24 +44,17 @@ async def count(
     if jobs.before_comparison:  # its skips, and the jobs that it keeps, aren't among the jobs
         hints = await hints_of(conn, change, jobs.before_comparison)
     counted = []
-    may_skip = False  # the group of the skips comes first
     for number, group in enumerate(change.groups):
         # Each key of `hints` is a bit mask, with one bit for each group.
         hinted = sum(job_count for bits, job_count in hints.items() if int(bits) >> number & 1)
-        if hinted and group.is_exact and not may_skip:
-            counted += [Counted(applied, hinted) for applied in group.cases]
-        elif hinted:
-            may_skip |= group.is_skipping
+        if hinted:
             counted += await _count_group(conn, change, group, jobs, hinted=hinted, total=total)
     return counted
 
 
 def skipped(counted: Sequence[Counted], count: Count) -> int:
-    """Return how many of the counted jobs will be skipped. A dedupe doesn't even count those."""
-    skips = (
-        case for case in counted if case.applied.case.skips and case.applied.effect != Effect.MERGES
-    )
-    return min(sum(case.jobs for case in skips), count.changing)
+    """Return how many of the counted jobs will be skipped."""
+    return min(sum(case.jobs for case in counted if case.applied.is_counted_skip), count.changing)
 
 
 async def _count_group(
@@ -76,10 +68,7 @@ async def _count_group(
         hinted = total
     is_sampled = group.is_costly and not any(applied.case.counts_others for applied in group.cases)
     step = max(1, math.ceil(hinted / SAMPLE_MAX_JOBS)) if is_sampled else 1
-    counted = await _read(conn, change, jobs, group.cases, hint=hint, step=step)
-    if step == 1:
-        return counted
-    return [replace(case, jobs=min(case.jobs * step, hinted), is_estimate=True) for case in counted]
+    return await _read(conn, change, jobs, group.cases, hint=hint, step=step, hinted=hinted)
 
 
 async def stopped(conn: Connection, change: Change, jobs: Candidates) -> str | None:
@@ -87,18 +76,17 @@ async def stopped(conn: Connection, change: Change, jobs: Candidates) -> str | N
     for stop in dict.fromkeys(applied.case.stops for applied in change.cases):
         if stop is not None:
             cases = [applied for applied in change.cases if applied.case.stops == stop]
-            if any(
-                case.jobs for case in await _read(conn, change, jobs, cases, hint=stop.would_run)
-            ):
+            # The reason for a skip may end before a chunk reaches the job.
+            counted = await _read(conn, change, jobs, cases, hint=stop.would_run, has_skips=False)
+            if any(case.jobs for case in counted):
                 return stop.why
     return None
 
 
 async def warnings(conn: Connection, change: Change, jobs: Candidates) -> list[Counted]:
-    """Count the cases that warn, for so few jobs that they need no hints."""
-    return await _read(
-        conn, change, jobs, [applied for applied in change.cases if not applied.case.skips]
-    )
+    """Count the cases that warn, for a call that changes a single job and so skips none."""
+    cases = [applied for applied in change.cases if not applied.case.skips]
+    return await _read(conn, change, jobs, cases, has_skips=False)
 
 
 async def _read(
@@ -109,11 +97,20 @@ async def _read(
     *,
     hint: str = "true",
     step: int = 1,
+    hinted: int = 0,
+    has_skips: bool = True,
 ) -> list[Counted]:
+    """Count some cases. With a `step`, estimate them from a sample of the `hinted` jobs."""
     if not cases:
         return []
     # A job that is skipped counts for its first reason only.
-    skips = [applied for applied in change.cases if applied.case.skips and not applied.hint]
+    skips = [
+        applied
+        for applied in change.cases
+        if applied.case.skips
+        and not applied.hint
+        and (jobs.before_comparison or not applied.case.is_compared)
+    ]
     conditions = []
     for applied in cases:
         earlier = skips[: skips.index(applied)] if applied in skips else skips
@@ -125,10 +122,13 @@ async def _read(
         for number, (applied, condition) in enumerate(zip(cases, conditions, strict=True))
     )
     numbers = range(len(cases))
+    # A job that chunks skip takes no unique key, so cases that compare jobs must not see it.
+    hides_skipped = has_skips and not any(applied.is_enforced for applied in cases)
     statement = run.statement("consequences/cases").format(
         jobs=jobs.jobs,
         filter=jobs.where,
         hint=sql.SQL(hint),
+        skip_reason=sql.SQL(change.looked_up_reason if hides_skipped else "NULL"),
         after=values_after(change),
         kept=sql.SQL(_kept() if jobs.before_comparison else ""),
         details=sql.SQL(details),
@@ -136,7 +136,14 @@ async def _read(
         examples=sql.SQL(", ".join(map(_example, numbers, cases))),
     )
     (row,) = await run.rows_of(conn, statement, {**jobs.params, "step": step})
-    return list(map(Counted, cases, row["jobs"], row["details"]))
+    # A share is more exact, above all if the case applies to every job.
+    scale = step if hides_skipped else hinted / max(row["jobs_read"], 1)
+    return [
+        Counted(applied, job_count, detail)
+        if step == 1
+        else Counted(applied, min(round(job_count * scale), hinted), detail, is_estimate=True)
+        for applied, job_count, detail in zip(cases, row["jobs"], row["details"], strict=True)
+    ]
 
 
 def _total(number: int, applied: Applied) -> str:

@@ -1,4 +1,5 @@
--- Functions of the kind dedupe. Jobs are duplicates if they have the same kind and the same value.
+-- Functions of the kind dedupe. Jobs are duplicates if they have the same kind and the same value,
+-- and the same labels unless the search has `is:labelled`.
 
 -- Returns the values of all tags with a name, in order. Null if there is none.
 CREATE OR REPLACE FUNCTION awa.tag_values(p_tags text[], p_name text) RETURNS text
@@ -38,9 +39,23 @@ LANGUAGE sql STABLE
                                             'UTF8'))::text
                 ELSE nullif(awa.arg_key(p_args, substr(p_per, 5)), '') END;
 
+-- Returns a text that is equal for jobs with the same tags, context, metadata and headers.
+CREATE OR REPLACE FUNCTION awa.compared_labels(p_tags text[], p_metadata jsonb) RETURNS text
+LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+    tags text[] := coalesce(p_tags, '{}');
+BEGIN
+    IF cardinality(tags) > 1 THEN
+        tags := ARRAY(SELECT DISTINCT tag COLLATE "C" FROM unnest(tags) tag ORDER BY 1);
+    END IF;
+    RETURN tags::text || CASE WHEN p_metadata <> '{}' THEN awa.own_metadata(p_metadata)::text
+                              ELSE '{}' END;
+END $$;
+
 -- Locks the jobs that are kept in place of these duplicates, and returns for each duplicate its
 -- kept job and why it must not be cancelled, or null.
--- index: batch_operation_items primary key; the indexes of awa.lock_waiting_set and awa.job_places
+-- index: batch_operations and batch_operation_items primary keys; the indexes of
+--        awa.lock_waiting_set and awa.job_places
 -- bound: the given jobs
 -- params: the operation; its `per`; the result of awa.lock_waiting in this transaction
 -- The lock keeps others from cancelling or editing a kept job until its duplicates are cancelled. A
@@ -53,6 +68,8 @@ LANGUAGE plpgsql VOLATILE AS $$
 #variable_conflict use_column
 DECLARE
     outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);
+    merges_labels constant boolean := (SELECT o.filter @> '{"ties": ["labelled"]}'
+                                         FROM awa.batch_operations o WHERE o.id = p_operation);
     items record;
     unlocked bigint[];
 BEGIN
@@ -68,12 +85,15 @@ BEGIN
     WITH kept AS MATERIALIZED (
         SELECT k.id, k.kind, k.state,
                awa.compared_value(p_per, k.tags, k.args, k.metadata) AS value,
+               awa.compared_labels(k.tags, k.metadata) AS labels,
                k.state IN ('available', 'scheduled', 'retryable', 'waiting_external') AS waits,
                awa.is_expired(k.metadata, k.created_at, greatest(now(), k.run_at)) AS is_expired
           FROM awa.job_places k WHERE k.id = ANY (items.distinct_kept)
     )
     SELECT j.job_id, u.kept_id,
-           CASE WHEN k.waits AND k.id IN (SELECT unnest(unlocked)) THEN 'locked'
+           CASE WHEN NOT merges_labels AND k.labels <> awa.compared_labels(j.tags, j.metadata)
+                     THEN 'labelled'
+                WHEN k.waits AND k.id IN (SELECT unnest(unlocked)) THEN 'locked'
                 WHEN k.id IS NULL OR k.state IN ('failed', 'cancelled') OR k.waits AND k.is_expired
                      THEN 'kept_job_ended'
                 WHEN j.state = 'waiting_external' THEN j.state

@@ -10,7 +10,7 @@ from uuid import UUID
 from psycopg import sql
 
 from awa.batch import kinds
-from awa.batch.consequences.change import Change
+from awa.batch.consequences.change import Applied, Change
 from awa.batch.kinds.base import UNDO
 from awa.batch.selecting import consequence_counts as cases
 from awa.batch.selecting.candidates import Candidates, count_of, values_after
@@ -60,9 +60,8 @@ async def store(
 async def _store_cases(
     conn: Connection, operation_id: UUID, change: Change, jobs: Candidates
 ) -> None:
-    skips = [applied for applied in change.cases if applied.case.skips]
-    # Conflicts come last, because a job that is skipped for another reason takes no key.
-    for applied in sorted(skips, key=lambda applied: applied.case.skips == "unique_conflict"):
+    skips = [applied for applied in change.cases if applied.is_counted_skip]
+    for applied in sorted(skips, key=_rank):
         statement = run.statement("submitting/announce_skips").format(
             jobs=jobs.jobs,
             filter=jobs.where,
@@ -72,3 +71,9 @@ async def _store_cases(
         )
         params = {**jobs.params, "operation": operation_id, "skip": applied.case.skips}
         await run.rows_of(conn, statement, params)
+
+
+def _rank(applied: Applied) -> tuple[bool, bool, bool]:
+    """Order the cases as a chunk tests them. A job that is skipped otherwise takes no key."""
+    is_conflict = applied.case.skips == "unique_conflict"
+    return is_conflict, not applied.is_enforced, applied.is_looked_up

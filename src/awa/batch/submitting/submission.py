@@ -26,7 +26,7 @@ from awa.batch.gates.descendants import count_descendants
 from awa.batch.gates.trial import new_trial
 from awa.batch.kinds.base import UNDO
 from awa.batch.operation import SubmitOptions
-from awa.batch.selecting import plan, prefetched
+from awa.batch.selecting import plan, prefetched, queue_limits
 from awa.batch.selecting.candidates import Candidates, candidates, count_of
 from awa.batch.selecting.plan import Bound, Count, ParsedOperation, Plan, PlanSubject
 from awa.batch.selecting.time_limits import PREVIEW_MAX_MS
@@ -94,6 +94,7 @@ async def submission_of(
         raise empty_filter(operation.filter)
     for predicate in operation.filter.predicates:
         await run.value(conn, "awa.json_predicate", {"text": predicate})
+    await queue_limits.check(conn, operation.spec, operation.filter)
     jobs = candidates(operation.spec, operation.filter)
     return Submission(operation.subject, jobs, options, submit_params(operation.subject, options))
 

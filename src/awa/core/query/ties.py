@@ -41,6 +41,8 @@ class Tie:
     """If `sql` looks up each job: a cheap condition, false if the tie is absent or irrelevant."""
     named_by: tuple[str, ...] = ()
     """Filter fields that select such jobs as explicitly as `is:` does."""
+    subsets: tuple[str, ...] = ()
+    """Other ties that only such jobs have, and whose terms therefore name this tie too."""
 
 
 HARMLESS_KEYS: Final = {
@@ -172,7 +174,10 @@ TIES: Final[dict[str, Tie]] = {
         hint="(SELECT EXISTS (SELECT FROM awa.batch_operations o WHERE o.op_kind = 'rerun'))",
     ),
     "cancelled": Tie(
-        "cancelled", "j.state = 'cancelled'", named_by=("state", "states", *_IS_BY_ID)
+        "cancelled",
+        "j.state = 'cancelled'",
+        named_by=("state", "states", *_IS_BY_ID),
+        subsets=("duplicate",),
     ),
     "unique": Tie(
         "unique by a key", "(awa.stored_keys(j.id)).unique_key IS NOT NULL", hint=_MAY_HAVE_KEY
