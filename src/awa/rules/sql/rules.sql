@@ -17,10 +17,10 @@ LANGUAGE sql IMMUTABLE AS $$
                          lower(regexp_replace(p_path, '([a-z])([A-Z])', E'\\1_\\2', 'g')),
                          '[^a-z]+') piece) pair(word, next_word)
          WHERE ARRAY[word, rtrim(word, 's'), word || next_word, rtrim(word || next_word, 's')] &&
-            '{accesskey,accesstoken,apikey,apitoken,authorization,authtoken,card,cardnumber,'
-            'clientsecret,cookie,credential,creditcard,cvc,cvv,dsn,iban,jwt,newpassword,'
-            'oldpassword,otp,passphrase,passwd,password,pgpassword,pin,privatekey,pwd,'
-            'refreshtoken,secret,secretkey,sessiontoken,ssn,token}');
+            '{accesskey,accesstoken,apikey,apitoken,auth,authorization,authtoken,bearer,card,'
+            'cardnumber,clientsecret,cookie,credential,creditcard,cvc,cvv,dsn,encryptionkey,iban,'
+            'jwt,newpassword,oldpassword,otp,passphrase,passwd,password,pgpassword,pin,privatekey,'
+            'pwd,refreshtoken,secret,secretkey,sessionid,sessiontoken,ssn,token}');
 $$;
 
 -- Creates a rule and returns its id. Claims obey it from the commit on. Call awa.confirm_rule
