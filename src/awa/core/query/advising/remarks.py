@@ -23,7 +23,7 @@ from awa.core.query.paths import PATH_FIELDS, each_path
 from awa.core.query.redaction.masking import hidden_from_filters, hidden_in_output
 from awa.core.query.searching import search_operators
 from awa.core.units.formatting import quantity
-from awa.core.warning_codes import Code, having, reworded, with_plain_warnings, without
+from awa.core.warning_codes import Code, having, labelled, with_plain_warnings, without
 
 KNOWN_MAX_ROWS: Final = 5_000
 NAMES_MAX_MS: Final = 2_000
@@ -363,7 +363,7 @@ def by_database(remarks: Mapping[str, Iterable[str]]) -> list[str]:
     for name, texts in remarks.items():
         for text in texts:
             places.setdefault(text, []).append(name)
-    return [reworded(text, database_label(names, "each") + text) for text, names in places.items()]
+    return [labelled(database_label(names, "each"), text) for text, names in places.items()]
 
 
 def database_label(names: Iterable[str], numbers: Literal["each", "in total"]) -> str:
