@@ -73,6 +73,7 @@ PATIENCE = {
     "awa.batch.running.step_sizes.PAGE_AIM": 600.0,
     "awa.jobs.export.PAGE_TARGET_S": 60.0,
     "awa.batch.advice.overlaps.COMPARISON_MAX_S": 60.0,
+    "awa.batch.overlapping.rivals.COMPARISON_MAX_S": 60.0,
     "awa.batch.advice.taken_jobs.COMPARISON_MAX_S": 60.0,
     "awa.core.query.advising.history.STATES_MAX_MS": 60_000,
     "awa.core.query.advising.exclusions.CHECK_MAX_MS": 60_000,

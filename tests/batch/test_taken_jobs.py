@@ -8,17 +8,17 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from psycopg.conninfo import conninfo_to_dict
+from psycopg.types.json import Jsonb
 
 from awa import Fleet
-from awa.batch.advice import shared_jobs
-from awa.batch.cli.hold_choice import NOTICE
 from awa.batch.controlling import control
+from awa.batch.overlapping import shared_jobs
 from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
 from awa.batch.submitting.turns import Rivals
 from awa.batch.undoing.undo import undo
 from awa.batch.watching.progress import operation_status
-from awa.core.errors import TooSlow
+from awa.core.errors import Conflict, TooSlow
 from awa.core.warning_codes import Code, code_of
 from tests.batch.kit import WORK, add_jobs, jobs_by, operate, run_to_end, value
 from tests.batch.ordering import awaited_by, confirmed, delayed, finish, now, stalled
@@ -84,18 +84,43 @@ async def newest(conn):
 
 
 @EACH_CHANGE
-async def test_program_keeps_its_order_and_is_warned(conn, runner, taking, change):
+@pytest.mark.parametrize("way", [submit, confirmed])
+async def test_program_has_to_choose_its_turn(conn, runner, taking, change, way):
     other, search = await taking(change)
-    (previewed,) = naming(other, await preview(conn, "cancel", search, {}))
-    cancel = await confirmed(conn, "cancel", search, {}, hold_jobs=True)
-    (submitted,) = naming(other, cancel)
-    assert await awaited_by(conn, runner, cancel) == str(other["id"])
-    assert previewed.startswith("Some of these jobs are being taken")
-    for text in (submitted, (await now(conn, cancel))["waits_for"]["warning"]):
-        assert text.startswith("A hold doesn't cover")
-        assert "first" in text
+    with pytest.raises(Conflict) as refusal:
+        await way(conn, "cancel", search, {})
+    assert "priority 1" in refusal.value.hint
+    assert f"awa bulk watch {other['id'].hex[:8]}" in refusal.value.hint
+    assert (await newest(conn))["id"] == other["id"]
     await finish(conn, runner, other)
+    assert (await operate(conn, runner, "cancel", {}, search))["state"] == "completed"
     assert await jobs_by(conn, "state") == {"available": 3}
+
+
+async def test_every_interface_without_a_question_is_refused(conn, taking, client, api, command):
+    move, _ = await taking()
+    await command("bulk cancel queue:default --yes", code=4)
+    body = {"op_kind": "cancel", "filter": QUEUE, "spec": {}}
+    assert (await api.post("/api/batch-ops", json=body)).json()["error"]["code"] == "conflict"
+    with pytest.raises(Conflict):
+        await client.drain_queue("default")
+    assert (await newest(conn))["id"] == move["id"]
+
+
+async def test_rival_with_the_first_priority_has_to_be_paused(conn, taking):
+    move, _ = await taking(priority=1)
+    with pytest.raises(Conflict) as refusal:
+        await submit(conn, "cancel", QUEUE, {}, priority=1)
+    assert f"awa bulk pause {move['id'].hex[:8]}" in refusal.value.hint
+    await control.pause(conn, move["id"])
+    assert (await submit(conn, "cancel", QUEUE, {}))["state"] == "pending"
+
+
+async def test_repeated_request_is_not_refused_because_of_a_later_move(conn):
+    await add_jobs(conn, 3)
+    first = await submit(conn, "cancel", QUEUE, {}, idempotency_key="once")
+    await submit(conn, *MOVE)
+    assert (await submit(conn, "cancel", QUEUE, {}, idempotency_key="once"))["id"] == first["id"]
 
 
 @EACH_CHANGE
@@ -170,7 +195,7 @@ async def test_repair_keeps_its_held_jobs_until_it_has_changed_them(conn, runner
     ("search", "options"),
     [
         ({"queue": "default", "tag": "other"}, {"hold_jobs": True}),
-        (QUEUE, {}),
+        (QUEUE, {"hold_jobs": False}),
         (QUEUE, {"hold_jobs": True, "not_before": datetime.now(UTC) + timedelta(days=30)}),
     ],
     ids=["other jobs", "no hold", "not due"],
@@ -283,27 +308,29 @@ async def test_fleet_names_an_operation_of_one_database(taking, database_url, se
             await fleet.set_queue_limits("default", max_running=1),
             await fleet.create_rule("hold", {}, search),
             await fleet.bulk.cancel(search, preview=True),
-            await fleet.bulk.cancel(search, hold_jobs=True),
         ]
+        with pytest.raises(Conflict, match=move["id"].hex[:8]):
+            await fleet.bulk.cancel(search)
+        assert await fleet["us"].list_batch_operations() == []
     for result in results:
         (warning,) = naming(move, result)
         assert warning.startswith("eu: ")
 
 
 @pytest.mark.parametrize(
-    ("arguments", "is_warned"),
-    [
-        ("""'{"queue": "default"}', '{}', hold_jobs => true""", True),
-        ("""'{"queue": "default"}', '{}', hold_jobs => true, priority => 1""", False),
-        ("""'{"kind": "other"}', '{}', hold_jobs => true""", False),
-    ],
+    ("where", "priority", "result"),
+    [(QUEUE, 2, ("failed", 0)), (QUEUE, 1, ("completed", 3)), (WORK, 2, ("completed", 3))],
 )
-async def test_sql_warns_that_a_hold_may_lose_jobs(conn, taking, arguments, is_warned):
+async def test_leader_fails_a_cancellation_from_sql_that_has_not_chosen(
+    conn, runner, taking, *, where, priority, result
+):
     move, _ = await taking()
-    hints = []
-    conn.add_notice_handler(lambda notice: hints.append(notice.message_hint or ""))
-    await conn.execute(f"SELECT awa.submit_batch_operation('cancel', {arguments})")
-    assert any(f"bulk pause {move['id'].hex[:8]}" in hint for hint in hints) is is_warned
+    statement = "SELECT awa.submit_batch_operation('cancel', %s, '{}', priority => %s)"
+    operation_id = await value(conn, statement, Jsonb(where), priority)
+    await run_to_end(runner)
+    cancel = await now(conn, {"id": operation_id})
+    assert (cancel["state"], cancel["processed"]) == result
+    assert (move["id"].hex[:8] in (cancel["last_error"] or "")) == (cancel["state"] == "failed")
 
 
 ANSWERS = pytest.mark.parametrize(
@@ -344,8 +371,7 @@ async def test_terminal_does_what_was_chosen(
 ):
     move, _ = await taking(priority=priority)
     answering("y", "1" if goes_first else "2", "y")  # the first answer fits neither choice
-    output = await command("bulk cancel queue:default")
-    assert (NOTICE in output) is goes_first
+    await command("bulk cancel queue:default")
     assert (await newest(conn))["hold_jobs"]
     assert await outcome(conn, runner, move) == {state: 3}
 
@@ -445,8 +471,10 @@ async def test_console_submits_nothing_without_a_choice(conn, taking, console, f
     assert (await newest(conn))["id"] == move["id"]
 
 
-async def test_console_warns_about_a_move_that_is_newer_than_its_preview(conn, runner, console):
+async def test_console_asks_about_a_move_that_is_newer_than_its_preview(conn, runner, console):
     await add_jobs(conn, 3)
     page = await console.get("/operations/new", q="queue:default", op_kind="cancel", check="1")
     move = await stalled(conn, runner, *MOVE, state="running")
-    assert (await console.submit(page, "/operations/new")).says(f"pause {move['id'].hex[:8]}")
+    asked = await console.send(page, "/operations/new", status=409)
+    assert asked.says("What should happen to the jobs")
+    assert (await newest(conn))["id"] == move["id"]

@@ -8,13 +8,13 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import NamedTuple
 
-from awa.batch.advice.other_operations import OtherOperation
 from awa.batch.kinds import KINDS, Kind
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.kinds.effects import Effect
+from awa.batch.overlapping import rivals
+from awa.batch.overlapping.other_operations import OtherOperation
 from awa.batch.records.short_ids import short
 from awa.batch.selecting.footprint import Footprint
-from awa.core.checks import PRIORITY_FIRST
 from awa.core.states import JobState
 from awa.core.units.formatting import quantity
 from awa.core.warning_codes import Code, Mention
@@ -27,11 +27,6 @@ class Rival(NamedTuple):
     priority: int
     yields_to_hold: bool
     """True if it takes no jobs from a cancellation that holds them, as a retry doesn't."""
-
-    @property
-    def code(self) -> Code:
-        """The code of the warning about it."""
-        return Code.TURN_TO_CHOOSE
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +79,7 @@ class Overlap:
         if self.rival is None:
             return self.about_uncovered_jobs()
         text = f"Some of these jobs are being taken out of the search by {self.other.name}."
-        return self.other.warning(self.rival.code, text)
+        return self.other.warning(Code.TURN_TO_CHOOSE, text)
 
     def about_uncovered_jobs(self) -> str:
         """Return that warning for a change that doesn't go first, and has no turn to choose."""
@@ -183,10 +178,8 @@ class Overlap:
     @property
     def _has_two_readings(self) -> bool:
         """True for a cancellation that could go first or wait, unless its priority has chosen."""
-        other = self.other
-        has_chosen = self.priority == PRIORITY_FIRST < other.operation.priority
-        can_wait = other.is_under_way and self.own.must_follow(other.footprint)
-        return isinstance(self.spec, Cancel) and can_wait and not has_chosen
+        is_cancel = isinstance(self.spec, Cancel)
+        return is_cancel and rivals.has_two_readings(self.own, self.priority, self.other)
 
     @property
     def _goes_first_with_hold(self) -> bool:

@@ -6,20 +6,19 @@ read once more, and their ids are compared with those of each operation.
 
 from dataclasses import replace
 from time import monotonic
-from typing import Final
 from uuid import UUID
 
-from awa.batch.advice import other_operations
-from awa.batch.advice.other_operations import (
+from awa.batch.advice.overlap_words import Overlap, Rival
+from awa.batch.consequences.change import Change
+from awa.batch.kinds.cancel import Cancel
+from awa.batch.kinds.undo import Undo
+from awa.batch.overlapping import other_operations
+from awa.batch.overlapping.other_operations import (
     COMPARED_MAX_OPERATIONS,
     MORE,
     NAMED_MAX_OPERATIONS,
 )
-from awa.batch.advice.overlap_words import Overlap, Rival
-from awa.batch.advice.shared_jobs import SharedJobs, has_hidden_search
-from awa.batch.consequences.change import Change
-from awa.batch.kinds.cancel import Cancel
-from awa.batch.kinds.undo import Undo
+from awa.batch.overlapping.shared_jobs import COMPARISON_MAX_S, SharedJobs, has_hidden_search
 from awa.batch.selecting.candidates import Candidates, matching
 from awa.batch.selecting.footprint import Footprint
 from awa.batch.selecting.plan import ParsedOperation
@@ -28,8 +27,6 @@ from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import TooSlow
 from awa.core.query.filter import JobFilter
-
-COMPARISON_MAX_S: Final = 5.0
 
 
 async def compare(
@@ -47,7 +44,7 @@ async def compare(
     selected = SharedJobs(conn, jobs, until_s)
     left_out = None
     if isinstance(change.spec, Cancel) and change.filter is not None:
-        ended = run.statement("advice/unsuccessful_jobs")
+        ended = run.statement("overlapping/unsuccessful_jobs")
         ended_jobs = replace(matching(change.spec, change.filter), jobs=ended)
         left_out = SharedJobs(conn, ended_jobs, until_s)
 

@@ -10,17 +10,17 @@ from time import monotonic
 from typing import Final, Literal
 from uuid import UUID
 
-from awa.batch.advice import other_operations
-from awa.batch.advice.other_operations import (
+from awa.batch.advice.overlap_words import Overlap
+from awa.batch.gates import approval
+from awa.batch.kinds.set_priority import SetPriority
+from awa.batch.overlapping import other_operations
+from awa.batch.overlapping.other_operations import (
     COMPARED_MAX_OPERATIONS,
     MORE,
     NAMED_MAX_OPERATIONS,
     OtherOperation,
 )
-from awa.batch.advice.overlap_words import Overlap
-from awa.batch.advice.shared_jobs import SharedJobs
-from awa.batch.gates import approval
-from awa.batch.kinds.set_priority import SetPriority
+from awa.batch.overlapping.shared_jobs import SharedJobs
 from awa.batch.selecting.candidates import matching
 from awa.batch.selecting.footprint import Footprint
 from awa.batch.selecting.plan import ParsedOperation
@@ -60,7 +60,7 @@ async def from_operation(conn: Connection, operation_id: UUID) -> list[str]:
     own = await footprint_of(conn, operation)
     if own is None:
         return []
-    overtaken = await run.value(conn, "advice/overtaken", {"id": operation_id})
+    overtaken = await run.value(conn, "overlapping/overtaken", {"id": operation_id})
     parsed = ParsedOperation.of(operation)
     is_requested = approval.is_requested(operation.approval)
 

@@ -34,7 +34,7 @@ def ask(
     """Show a preview, ask for confirmation, and return its plan token. Raises NotConfirmed."""
     jobs = jobs_to_change(preview)
     has_turn = turn.applies_to(preview)
-    out.show(preview_page(turn.to_show(preview), max_jobs))
+    out.show(preview_page(preview, max_jobs))
     kind = KINDS.get(preview["op_kind"])
     decides = preview.get("reselected", 0) != 0 or (kind and kind.erases_records)
     if not (jobs or decides or preview.get("unreachable")):

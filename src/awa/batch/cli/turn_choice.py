@@ -3,7 +3,6 @@
 from dataclasses import dataclass
 
 from awa.batch.rows import Preview
-from awa.batch.submitting import turns
 from awa.batch.submitting.submission import Options
 from awa.batch.submitting.turns import Rivals
 from awa.toolkit.cli.output import Output, choose
@@ -19,10 +18,6 @@ class TurnChoice:
     """True if the operation has a start time, which decides its turn."""
     rivals: Rivals | None = None
     goes_first: bool = False
-
-    def to_show(self, preview: Preview) -> Preview:
-        """Return the preview as it is shown above the question."""
-        return preview if self.is_scheduled else turns.beside_question(preview)
 
     def applies_to(self, preview: Preview) -> bool:
         """Return whether the operator has chosen a turn, or will be asked for one."""

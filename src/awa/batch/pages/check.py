@@ -18,6 +18,7 @@ from awa.batch.api.operations import confirmed, options_of
 from awa.batch.cli.equivalent_command import bulk_words
 from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
 from awa.batch.kinds.base import Kind
+from awa.batch.overlapping.rivals import TurnUndecided
 from awa.batch.pages import python_code, turn_field
 from awa.batch.pages.form import (
     OTHER_JOBS_FIELD,
@@ -56,6 +57,7 @@ REASON_FIELD: Final = "reason"
 ALL_FIELD: Final = "all"
 PLAN_FIELD: Final = "plan"
 _TOO_OLD: Final = "the preview has expired"
+_NEW_RIVAL: Final = "another operation has begun to take some of the jobs away"
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,8 +194,9 @@ async def submit_checked(
         if name := (error.details or {}).get("database"):
             return Refusal(409, lapsed=f"{name} had {error.drift.sentence()}")
         return Refusal(409, plan=plan, drift=error.drift)
-    except PlanExpired:
-        return Refusal(409, plan=plan, lapsed=_TOO_OLD)
+    except (PlanExpired, TurnUndecided) as error:
+        lapsed = _TOO_OLD if isinstance(error, PlanExpired) else _NEW_RIVAL
+        return Refusal(409, plan=plan, lapsed=lapsed)
     except TooSlow as error:
         return Refusal(503, slow=error)
     late = (await confirmed(request, operation)).get("unconfirmed", [])

@@ -91,6 +91,17 @@ SELECT i.job_id FROM awa.batch_operation_items i
  ORDER BY i.job_id LIMIT %(rows)s
 
 
+-- name: not_earlier
+-- Returns an active operation, and those that were submitted after it.
+-- index: the partial index of active operations
+-- bound: the active operations
+-- params: id
+SELECT ARRAY(SELECT o.id FROM awa.batch_operations o
+              WHERE o.state IN ('pending', 'scanning', 'running', 'paused')
+                AND o.submitted_at >= (SELECT own.submitted_at FROM awa.batch_operations own
+                                        WHERE own.id = %(id)s))
+
+
 -- name: overtake
 -- Records that an operation goes ahead of older ones.
 -- index: overtaken_operations primary key

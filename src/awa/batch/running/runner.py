@@ -211,6 +211,8 @@ class Runner:
         chunk = None
         waits_to_change = partial(self._order.waits_to_change, conn, operation, turn.neighbours)
         match operation.state:
+            case OperationState.PENDING if problem := await steps.rivalry(conn, operation):
+                await context.fail(conn, operation, problem)
             case OperationState.PENDING:
                 if not await self._order.waits_to_begin(conn, operation, turn.neighbours):
                     await steps.begin(conn, operation, context)

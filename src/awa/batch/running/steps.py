@@ -21,6 +21,7 @@ from awa.batch.erasing import last_phase
 from awa.batch.gates import approval, indirect_stops
 from awa.batch.gates.descendants import count_descendants
 from awa.batch.operation import BatchOperation, OperationState, operation_from_row
+from awa.batch.overlapping import rivals
 from awa.batch.records import read as batch
 from awa.batch.records import remaining
 from awa.batch.running import scan_confirmed
@@ -38,7 +39,7 @@ from awa.core.db.commits import commit_with
 from awa.core.db.run import Connection
 from awa.core.engine.confirm import confirm_rule
 from awa.core.engine.maintaining.leases import Guard
-from awa.core.errors import ValidationError
+from awa.core.errors import Conflict, ValidationError
 from awa.core.query.operations import check_kept
 from awa.core.settings import Settings
 from awa.core.support.batch_size import AdaptiveBatchSize
@@ -125,6 +126,22 @@ async def enter(
     (row,) = due_rows
     neighbours = Neighbours(row["earlier"], row["older"], row["newer"])
     return LockedOperation(operation_from_row(row), row["has_passed"], neighbours)
+
+
+async def rivalry(conn: Connection, operation: BatchOperation) -> str | None:
+    """Return why a cancellation that SQL has submitted can't begin behind an earlier operation."""
+    if not operation.cursor.get("checks_rivals") or approval.is_requested(operation.approval):
+        return None
+    not_earlier = await run.value(conn, "running/not_earlier", {"id": operation.id})
+    try:
+        parsed = ParsedOperation.of(operation)
+        jobs = candidates(parsed.spec, parsed.filter)
+        await rivals.refuse(conn, parsed, jobs, operation.priority, decided=not_earlier)
+    except ValidationError as problem:
+        return problem.message
+    except Conflict as conflict:
+        return f"{conflict.message}; {conflict.hint}"
+    return None
 
 
 async def begin(conn: Connection, operation: BatchOperation, context: StepContext) -> None:

@@ -36,11 +36,15 @@ BEGIN
     WITH stored AS (
         INSERT INTO awa.batch_operations AS o
                (op_kind, filter, spec, submitted_by, reason, priority, max_rows_per_second,
-                idempotency_key, not_before, max_jobs, hold_jobs, hold_is_default, trial)
+                idempotency_key, not_before, max_jobs, hold_jobs, hold_is_default, trial,
+                cursor)
         VALUES (op_kind, filter, spec, session_user, reason, priority, max_rows_per_second,
                 idempotency_key, not_before, max_jobs,
                 coalesce(hold_jobs, awa.holds_by_default(op_kind, spec, NULL, max_jobs)),
-                hold_jobs IS NULL, awa.new_trial(op_kind, trial))
+                hold_jobs IS NULL, awa.new_trial(op_kind, trial),
+                -- Only the leader can tell whether another operation takes its jobs away.
+                CASE WHEN op_kind = 'cancel' AND (not_before > now()) IS NOT TRUE
+                     THEN '{"checks_rivals": true}'::jsonb END)
         ON CONFLICT DO NOTHING RETURNING o.id
     )
     INSERT INTO awa.batch_operation_events (operation_id, actor, to_state, reason)

@@ -25,7 +25,10 @@ from awa.batch.gates import approval, indirect_stops
 from awa.batch.gates.descendants import count_descendants
 from awa.batch.gates.trial import new_trial
 from awa.batch.kinds.base import UNDO
+from awa.batch.kinds.cancel import Cancel
 from awa.batch.operation import SubmitOptions
+from awa.batch.overlapping import rivals
+from awa.batch.records import read
 from awa.batch.selecting import plan, prefetched, queue_limits
 from awa.batch.selecting.candidates import Candidates, candidates, count_of
 from awa.batch.selecting.plan import Bound, Count, ParsedOperation, Plan, PlanSubject
@@ -59,6 +62,7 @@ class Options(SubmitOptions, total=False):
     plan_limits: PlanLimits | None
     plan_max_ms: int
     overtakes: Sequence[UUID]  # the operations that an operator has chosen to go ahead of
+    follows: Sequence[UUID]  # and to wait for
 
 
 class SubmitParams(TypedDict):
@@ -143,6 +147,30 @@ class Submission:
     def _reading(self, conn: Connection) -> AbstractAsyncContextManager[None]:
         return self.candidates.reading(conn, self._max_ms, "nothing was submitted")
 
+    async def refuse_rivals(self, conn: Connection) -> None:
+        """Raise `Conflict` for a new cancellation whose jobs another operation is taking away.
+
+        A start time decides its turn, and a repeated request returns the first operation.
+        """
+        params = self.params
+        if params["op_kind"] != Cancel.name:
+            return
+        if (start := params["not_before"]) and start > await run.value(conn, "db/now"):
+            return
+        if (key := params["idempotency_key"]) and await read.submitted_with(conn, key):
+            return
+        decided = [*params["overtakes"], *self.options.get("follows", ())]
+        await rivals.refuse(
+            conn, self._parsed, self.candidates, params["priority"], decided=decided
+        )
+
+    @property
+    def _parsed(self) -> ParsedOperation:
+        """The kind and the filter of an operation other than an undo."""
+        subject = self.subject
+        parsed = ParsedOperation(kinds.parse(subject.op_kind, subject.spec), subject.filter)
+        return parsed if self.params["continues"] is None else parsed.continued()
+
     async def record(
         self, conn: Connection, plan_token: str | None, why: str | None = None
     ) -> UUID | None:
@@ -150,6 +178,7 @@ class Submission:
 
         Under an approval policy, its jobs are counted. With `why`, it needs an approval anyway.
         """
+        await self.refuse_rivals(conn)
         if plan_token is None:
             return await self._under_policy(conn, self._insert_without_plan, why)
         insert = partial(self.insert_and_check_plan, plan_token=plan_token)
@@ -160,7 +189,7 @@ class Submission:
     ) -> UUID | None:
         """As `record`, for a fleet whose databases have all checked their plans a moment ago."""
         if plan_token is None:
-            return await self.record(conn, None, why)
+            return await self._under_policy(conn, self._insert_without_plan, why)
         insert = partial(self._insert_with_checked_plan, plan_token=plan_token)
         return await self._under_policy(conn, insert, why)
 
@@ -282,9 +311,7 @@ class Submission:
         subject = self.subject
         claimed = None
         if recorded.holds_jobs and subject.op_kind != UNDO:
-            parsed = ParsedOperation(kinds.parse(subject.op_kind, subject.spec), subject.filter)
-            parsed = parsed if self.params["continues"] is None else parsed.continued()
-            claimed = prefetched.candidates(parsed, jobs)
+            claimed = prefetched.candidates(self._parsed, jobs)
         return await _confirm_jobs(conn, recorded.id, subject, jobs, bound, claimed=claimed)
 
 

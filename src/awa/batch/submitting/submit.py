@@ -307,6 +307,7 @@ class FleetSubmission:
                     return replace(checked, exists=True)
                 if tokens and name not in tokens:
                     return replace(checked, is_planned=False)
+                await submission.refuse_rivals(conn)
                 recorded = None
                 if tokens:
                     recorded = await submission.insert_and_check_plan(conn, tokens[name])

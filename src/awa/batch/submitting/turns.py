@@ -1,7 +1,6 @@
 """Let an operator decide who gets the jobs that another operation takes away from a cancellation.
 
-"Move these jobs out, then cancel the rest" and "cancel them all, although a move is running" are
-the same two requests. So the terminal and the console ask, and programs keep their order.
+`overlapping/rivals.py` refuses such a cancellation unless it has the options of an answer.
 """
 
 from collections.abc import Mapping, Sequence
@@ -13,7 +12,6 @@ from awa.batch.advice.overlap_words import Rival
 from awa.batch.rows import Preview
 from awa.batch.submitting.submission import Options
 from awa.core.checks import PRIORITY_FIRST
-from awa.core.warning_codes import Code, Coded, Mention, without
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,21 +57,8 @@ class Rivals:
         if goes_first:
             # The priority alone wouldn't pass an operation that has the same one.
             return {"priority": PRIORITY_FIRST, "overtakes": self.ids}
-        options: Options = {"priority": max(priority, self.last_priority)}
+        options: Options = {"priority": max(priority, self.last_priority), "follows": self.ids}
         return options | {"hold_jobs": False} if self.yields_to_hold else options
-
-
-def beside_question(preview: Preview) -> Preview:
-    """Return a preview whose warnings name the operations, and leave the advice to the question."""
-    rivals = _found(preview)
-    named = {rival.operation.id: rival.operation for rival in rivals}
-    others = without(preview["warnings"], *(rival.code for rival in rivals))
-    return preview | {"warnings": [*map(_fact, named.values()), *others]}
-
-
-def _fact(operation: Mention) -> str:
-    text = f"Some of these jobs are being taken out of the search by {operation.name}."
-    return Coded(Code.JOBS_TAKEN, text, (operation,))
 
 
 def _found(preview: Mapping[str, Any]) -> Sequence[Rival]:

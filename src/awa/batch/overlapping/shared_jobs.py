@@ -24,6 +24,7 @@ from awa.core.query.access import refuse_hidden_fields
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
 
+COMPARISON_MAX_S: Final = 5.0
 # More shared jobs aren't examined one by one, and count as changed.
 EXAMINED_MAX_JOBS: Final = 5_000
 _NO_IDS: Final = "{}"
@@ -37,7 +38,7 @@ def has_hidden_search(other: BatchOperation) -> bool:
 
     Comparing jobs with that search would confirm a guess of its values.
     """
-    if _statement_of(other) != "advice/shared_matches":
+    if _statement_of(other) != "overlapping/shared_matches":
         return False
     try:
         refuse_hidden_fields(ParsedOperation.of(other).filter)
@@ -64,7 +65,7 @@ class SharedJobs:
 
         `with_skipped` includes the jobs that it will skip, for which later operations still wait.
         """
-        return await self._any(other, "advice/changes_any", {}, {"with_skipped": with_skipped})
+        return await self._any(other, "overlapping/changes_any", {}, {"with_skipped": with_skipped})
 
     async def are_taken_by(self, other: BatchOperation, job_filter: JobFilter) -> bool:
         """Return whether an operation will take one of the jobs out of a filter.
@@ -81,7 +82,7 @@ class SharedJobs:
         predicate = compile_filter(job_filter, ids=False)
         fragments = {"after": values_after(Change(spec), ["finalized_at"]), "filter": predicate.sql}
         params = {**of_change, **predicate.params}
-        return await self._any(other, "advice/takes_any", fragments, params)
+        return await self._any(other, "overlapping/takes_any", fragments, params)
 
     async def ids(self) -> str:
         """Return the ids of the jobs as a multirange."""
@@ -101,7 +102,7 @@ class SharedJobs:
         if ids == _NO_IDS:
             return False
         shared = _statement_of(other)
-        if shared == "advice/shared_matches":
+        if shared == "overlapping/shared_matches":
             parsed = ParsedOperation.of(other)
             search = (
                 parsed.filter.only(_NEVER_HIDDEN) if has_hidden_search(other) else parsed.filter
@@ -122,7 +123,7 @@ class SharedJobs:
     async def _read_ids(self, jobs: Candidates) -> str:
         async with self._in_time(jobs):
             jobs = await jobs.narrowed(self._conn)
-            (row,) = await jobs.read(self._conn, "advice/job_ids")
+            (row,) = await jobs.read(self._conn, "overlapping/job_ids")
         return str(row["ids"])
 
     @asynccontextmanager
@@ -138,9 +139,9 @@ class SharedJobs:
 def _statement_of(other: BatchOperation) -> str:
     """Return the statement that finds an operation's remaining jobs among given ids."""
     if (other.paused_from or other.state) is OperationState.RUNNING:
-        return "advice/shared_pending_items"
+        return "overlapping/shared_pending_items"
     if other.confirmed is not None:
-        return "advice/shared_confirmed_jobs"
+        return "overlapping/shared_confirmed_jobs"
     if other.undo_of is not None:
-        return "advice/shared_undone_items"
-    return "advice/shared_matches"  # only its search says which jobs it will list
+        return "overlapping/shared_undone_items"
+    return "overlapping/shared_matches"  # only its search says which jobs it will list

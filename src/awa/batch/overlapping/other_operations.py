@@ -76,7 +76,7 @@ class OtherOperation:
 async def read(conn: Connection) -> list[Row]:
     """Return the oldest operations, and one more if there are too many to compare."""
     params = {"limit": COMPARED_MAX_OPERATIONS + 1}
-    return await run.rows(conn, "advice/active_operations", params)
+    return await run.rows(conn, "overlapping/active_operations", params)
 
 
 async def comparable(conn: Connection, rows: list[Row]) -> AsyncIterator[OtherOperation]:

@@ -1,0 +1,1 @@
+"""Compare the jobs of a change with those that other operations have yet to change."""
