@@ -85,7 +85,7 @@ def columns_of(schedule: Schedule) -> dict[str, Any]:
 
 def _declaration(schedule: Schedule, app: str, now: datetime) -> dict[str, Any]:
     columns = columns_of(schedule)
-    # A schedule without bounds has the version that earlier releases give it.
+    # Missing bounds aren't part of the digest, because the stored versions were made that way.
     parts = [columns, schedule.job.options, *(schedule.bounds if any(schedule.bounds) else ())]
     digest = sha256(dumps(parts, sort_keys=True, default=str).encode())
     return columns | {

@@ -1,7 +1,7 @@
 """Read the times of a schedule as people write them, and convert them to one standard form.
 
 The standard form is five or six fields that cronsim can read, or an interval such as
-`@every 1h30m`. Programs of earlier releases read the stored fields too, so shorthands are expanded.
+`@every 1h30m`. Shorthands are expanded.
 """
 
 import re

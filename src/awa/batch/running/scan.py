@@ -76,8 +76,7 @@ _SAME_FOR_COPIES: Final = {
 #   id               the last job id, in phases that walk by id
 #   lane, seq, txid  the position, in phases that walk lanes
 #   until            the snapshot from the start of `since`, which bounds that phase
-#   whole_to         the position up to which `window` has missed no job, as a list. An older leader
-#                    skips pending jobs in that phase, and doesn't move this position.
+#   whole_to         the position up to which `window` has missed no job, as a list
 #   is_whole         `window` has missed no job
 #   by_lanes         see `Scan._stored`
 #   confirmed_id     see `scan_confirmed`

@@ -3,8 +3,7 @@
 Such a scan doesn't see the jobs that the operation leaves out, so `records/remaining.py` counts
 them when the operation ends.
 
-The lookup isn't a phase of its own. Its cursor is the ordinary first cursor with one more key, so
-a leader of an older release walks through the backlog, and adds the jobs that are still missing.
+The lookup isn't a phase of its own. Its cursor is the ordinary first cursor with one more key.
 """
 
 from functools import partial

@@ -126,7 +126,7 @@ CREATE OR REPLACE TRIGGER apply_policy BEFORE INSERT ON awa.batch_operations
     FOR EACH ROW EXECUTE FUNCTION awa.apply_policy();
 
 -- Keeps an operation from starting without its approval, and from exceeding its limit.
--- A request waits until its expiry, so that no leader takes it, not even one of an older release.
+-- A request waits until its expiry, so that no leader takes it.
 CREATE OR REPLACE FUNCTION awa.enforce_approval() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE

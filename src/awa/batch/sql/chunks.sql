@@ -52,7 +52,7 @@ BEGIN
     first_unlocked_id := least(first_unlocked_id, jobs.rest[1]);
 
     -- 3. Skip the jobs about which somebody has decided otherwise. This follows the locks, so that
-    -- it sees every decision. It is here because a leader of the previous release calls this too.
+    -- it sees every decision.
     INSERT INTO awa.announced_skips (operation_id, job_id, reason)
     SELECT p_id, job.job_id, job.reason FROM awa.overruled_jobs(p_id, jobs.ids) job
     ON CONFLICT DO NOTHING;

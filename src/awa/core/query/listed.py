@@ -155,8 +155,7 @@ def check_args_in(args_in: object) -> ArgsIn:
 def check_metadata_in(source: str, given: object) -> ArgsIn | list[ArgsIn]:
     """As `check_args_in`, for the source "context" or "meta": no stored list, but several paths.
 
-    A single path is never returned in a list. Release 1.0.0 reads only that form, and refuses the
-    other.
+    A single path is never returned in a list, so that a filter has only one stored form.
     """
     if not isinstance(given, list | tuple):
         return _one_path(source, given)

@@ -125,7 +125,7 @@ END $$;
 
 -- Continues the sweep, and returns how many rows it has read. After a full pass, it checks only new
 -- jobs. The next pass begins when there is a new rule or value, or after twenty times the duration
--- of the last pass. It also runs the watcher, which a leader of the previous release wouldn't call.
+-- of the last pass. It also runs the watcher.
 -- index: the indexes of awa.watch_rules, awa.sweep_lane and awa.sweep_deferred
 -- bound: p_limit rows, and one probe for each used lane with a rule
 CREATE OR REPLACE FUNCTION awa.sweep_rules(p_limit int) RETURNS int

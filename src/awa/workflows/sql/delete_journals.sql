@@ -104,7 +104,7 @@ BEGIN
 END $$;
 
 -- Asks the leader to delete the records of jobs that no longer exist: signals sent to a job that
--- wasn't a workflow, and journals of jobs that the previous release deleted. Returns the last id
+-- wasn't a workflow, and journals of jobs that were deleted without them. Returns the last id
 -- that it has examined, or 0 at the end.
 -- index: each table's index on workflow_id; the indexes of awa.gone_jobs
 -- bound: p_limit ids after p_after

@@ -228,7 +228,7 @@ class Reader:
         ):
             return Stored(text, None, None, read)
         own_classes = classes_of(value)
-        # A time with a zone needs its classes, which the previous release understands too.
+        # A time with a zone needs its classes.
         candidates = (
             [own_classes] if isinstance(value, datetime) and zone_of(value) else [None, own_classes]
         )

@@ -50,8 +50,7 @@ async def retry_warning(conn: Connection, job_id: int) -> str | None:
 async def should_exclude(target: Target, search: JobFilter | None = None) -> bool:
     """Return whether a suggested retry needs `NOT_COPIED`, unless its search has decided that.
 
-    Most suggestions go without the term, which costs a look-up for each job, and which a leader of
-    an older release refuses.
+    Most suggestions go without the term, which costs a look-up for each job.
     """
     if search and TIE in (*(search.ties or ()), *(search.ties_none or ())):
         return False

@@ -4,8 +4,7 @@ SELECT t.id, t.release, t.host, t.pid, t.state, t.started_at, t.ended_at FROM aw
 UNION ALL
 SELECT p.id, p.release, p.host, p.pid, p.state, p.started_at, p.ended_at FROM awa.past_runtimes p;
 
--- Keeps the release of a deleted runtime. It is a trigger, so that it also works under a leader of
--- an older version.
+-- Keeps the release of a deleted runtime.
 CREATE OR REPLACE FUNCTION awa.keep_past_runtime() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN

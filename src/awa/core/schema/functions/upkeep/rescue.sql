@@ -127,8 +127,7 @@ BEGIN
              LIMIT p_limit) k;
 END $$;
 
--- Adds rescued jobs to the setting awa.rescued_jobs, for the leader's log. They aren't a result of
--- awa.rescue, because older programs call it too.
+-- Adds rescued jobs to the setting awa.rescued_jobs, for the leader's log.
 CREATE OR REPLACE FUNCTION awa.note_rescued_jobs(p_ids bigint[], p_runtimes uuid[]) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
