@@ -7,9 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 import awa
-from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
-from awa.core.warning_codes import Code, having
 from awa.jobs.change import retry_job
 from tests.batch.kit import WORK, jobs_by, operate, rows, run_to_end, undone
 from tests.batch.undoing import undo
@@ -170,21 +168,10 @@ async def test_bulk_retry_starts_the_job(client, conn, runner, shop, again_at):
     assert await states(conn) == ["available", "available"]
 
 
-async def test_second_bulk_cancellation_decides_nothing(conn, runner, shop):
+async def test_repeated_bulk_cancellation_decides_nothing(conn, runner, shop):
     await operate(conn, runner, "cancel", {}, WORK)
     await undo(conn, runner, shop.operation)
     assert await jobs_by(conn, "state") == {"available": 2}
-
-
-async def test_warning_about_the_undo_leaves_out_such_jobs(client, conn, shop):
-    async def warns():
-        seen = await preview(conn, "cancel", {"args_in": {"path": "order", "values": [1]}}, {})
-        return bool(having(seen["warnings"], Code.ALREADY_CANCELLED))
-
-    assert await warns()
-    with suppress(awa.Conflict):
-        await client.cancel(shop.paid)
-    assert not await warns()
 
 
 async def test_repeated_calls_add_one_entry_to_the_history(client, conn, shop):

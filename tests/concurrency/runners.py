@@ -106,6 +106,7 @@ async def leading(stage: Stage, **limits: Any) -> AsyncIterator[Leader]:
     """Take the lease as a new leader; the previous one loses it."""
     separator = "&" if "?" in stage.url else "?"
     places = f"{IN_A_CHUNK},{AFTER_ENDED},erase.before_end,rerun.before_end,dedupe.after_locks"
+    places += ",last_attempts.after_locks"
     settings = quote(f"-c awa.pause_points={places}")
     async with pool_of(f"{stage.url}{separator}options={settings}") as pool:
         conn = await stage.connect()

@@ -44,10 +44,10 @@ async def add_one_in_each_state(conn: Conn) -> dict[str, int]:
 async def test_cancel_ends_waiting_jobs_in_every_state(conn: Conn, runner: Runner) -> None:
     jobs = await add_one_in_each_state(conn)
     seen = await preview(conn, "cancel", WORK, {})
-    assert seen["total_matched"] == 4
-    assert seen["ineligible"] == {"running": 1}
+    assert seen["total_matched"] == 5
+    assert seen["ineligible"] == {}
     done = await operate(conn, runner, "cancel", {"reason": "duplicate"}, WORK)
-    assert done["totals"] == {"processed": {"changed": 4}}
+    assert (done["totals"], done["still_running"]) == ({"processed": {"changed": 5}}, 1)
     assert await jobs_by(conn, "state") == {"cancelled": 4, "running": 1}
     (job,) = await rows(conn, "SELECT errors FROM awa.jobs WHERE id = %s", jobs["available"])
     assert job["errors"][-1]["error"] == "duplicate"
@@ -58,12 +58,12 @@ async def test_undo_of_a_cancel_restores_jobs_exactly(conn: Conn, runner: Runner
     before = await pictures(conn)
     done = await operate(conn, runner, "cancel", {}, WORK)
     cancelled = await pictures(conn)
-    assert (await preview_undo(conn, done["id"]))["total_matched"] == 4
+    assert (await preview_undo(conn, done["id"]))["total_matched"] == 5
     back = await undone(conn, runner, done)
-    assert back["totals"] == {"processed": {"changed": 4}}
+    assert back["totals"] == {"processed": {"changed": 5}}
     assert await pictures(conn) == before
     again = await undone(conn, runner, back)
-    assert again["totals"] == {"processed": {"changed": 4}}
+    assert again["totals"] == {"processed": {"changed": 4}, "skipped": {"claimed": 1}}
     assert await pictures(conn) == cancelled
 
 
@@ -122,8 +122,9 @@ async def test_cancelling_many_jobs_has_the_same_result_as_changing_them(conn: C
     ids += await add_jobs(conn, 3, concurrency_key="k", concurrency_limit=1)
     await conn.execute("UPDATE awa.ready_entries SET attempt = 2 WHERE job_id = %s", [ids[1]])
     seen = []
-    changes = "ARRAY[jsonb_build_object('state', 'cancelled', 'error', awa.cancel_error('x'))]"
-    for function, how in (("cancel_many", "'x'"), ("change_jobs", changes)):
+    change = "jsonb_build_object('state', 'cancelled', 'error', awa.cancel_error('x'))"
+    changes = f"array_fill({change}, ARRAY[cardinality(k.ids)])"
+    for function, how in (("cancel_many", "'x'"), ("restore_jobs", changes)):
         async with conn.transaction(force_rollback=True):
             results = await rows(
                 conn,

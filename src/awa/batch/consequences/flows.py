@@ -123,6 +123,12 @@ _SIGNALS_STAY: Final = replace(
 )
 
 
+def _below_failed(*, is_retried: bool) -> str:
+    """Return the condition for the children whose failed workflows an undo retries, or doesn't."""
+    children = f"(SELECT awa.children_of_failed(%(undo_of)s, {str(is_retried).lower()}))"
+    return f"$tie AND j.id <@ {children} AND awa.closed_step_of(j.id) IS NULL"
+
+
 def _not_cut(reason: str, text: str, noun: str = "workflow") -> Case:
     return Case(
         text,
@@ -245,10 +251,25 @@ FLOWS: Final[dict[str, Row]] = {
         RESTORES: (
             *_CHILD_REFUSED,
             Case(
-                "This skips {jobs} whose workflow was cancelled again.",
-                "$tie AND j.state = 'cancelled' AND awa.workflow_stays_cancelled(j.id)",
+                "This skips {jobs} whose workflow stays cancelled.",
+                "$tie AND j.state = 'cancelled' AND awa.closed_step_of(j.id) = 'workflow_cancelled'"
+                " AND awa.workflow_stays_cancelled(j.id, %(undo_of)s, %(among)s::int8multirange)",
                 skips="workflow_cancelled",
                 is_checked_by_kind=True,
+                hint=TIES["child"].sql,
+            ),
+            Case(
+                "This skips {jobs} whose workflow has failed for another reason too. Retrying a "
+                "workflow also retries its children.",
+                _below_failed(is_retried=False),
+                skips="workflow_failed",
+                is_checked_by_kind=True,
+                hint=TIES["child"].sql,
+            ),
+            Case(
+                "This also retries the workflows that the cancellation of {jobs} has failed. Their "
+                "`on_failed` hooks may have run already.",
+                _below_failed(is_retried=True),
                 hint=TIES["child"].sql,
             ),
         ),

@@ -1,6 +1,7 @@
 """Count the already cancelled jobs about which a cancellation or its undo decides."""
 
 from functools import partial
+from typing import Any
 
 from psycopg.types.json import Jsonb
 
@@ -16,6 +17,7 @@ from awa.core.query.sql import compile_filter
 
 async def count(conn: Connection, spec: Kind, job_filter: JobFilter) -> int | None:
     """Return the `reselected` of the operation, or None if counting them takes too long."""
+    params: dict[str, Any]
     if isinstance(spec, Cancel):
         name, params = "counting/to_reselect", {"search": Jsonb(job_filter.to_json())}
     elif isinstance(spec, Undo) and spec.op_kind == Cancel.name:

@@ -33,6 +33,7 @@ def added_up(counted: Mapping[str, Tally], unreachable: dict[str, str]) -> Previ
         "skipped": total(rows, "skipped"),
         "unchecked": total(rows, "unchecked"),
         "prefetched": total(rows, "prefetched"),
+        "reselected": total(rows, "reselected"),
         "descendants": total(rows, "descendants"),
         "sample": sorted(interleaved_samples[: sample.SAMPLE_ROWS], key=lambda job: job["id"]),
         "breakdown": {

@@ -1,29 +1,31 @@
 """The kind `cancel`: cancel jobs that haven't ended."""
 
-from typing import Annotated, Any, ClassVar
+from typing import Annotated, Any, ClassVar, Self
 
 from pydantic import Field
 
 from awa.batch.kinds.base import Kind, Sentences, register
 from awa.batch.kinds.changes import Changes
 from awa.batch.kinds.effects import Effect, values
-from awa.batch.kinds.sources import UNENDED, UNENDED_OR_RUNNING, JobSource
+from awa.batch.kinds.sources import UNENDED_OR_RUNNING
 from awa.core.checks import check_reason
+from awa.core.errors import invalid_field
 from awa.core.pydantic_errors import checked_by
+from awa.core.query.filter import JobFilter
 from awa.core.states import WAITING_STATES, JobState
 
 
 @register
 class Cancel(Kind):
-    """The jobs end without running. They can be retried later."""
+    """The jobs don't start again. A running attempt may finish. They can be retried later."""
 
     name = "cancel"
     changes = Changes("errors", "finalized_at", to=["cancelled"])
     title = "Cancel"
-    summary = "Cancel the waiting jobs of a search."
+    summary = "Cancel the jobs of a search."
     python_help: ClassVar = {
         "reason": "Stored with each job as its error, and shown in the timeline.",
-        "running": "Also cancel running jobs, which can't be undone.",
+        "running": "End running attempts at once, which can't be undone.",
     }
     help_rank = 2
     verb = ("Cancel", "Cancelling", "cancelled")
@@ -32,6 +34,7 @@ class Cancel(Kind):
     after = values(state="'cancelled'")
     sql = "cancel"
     has_noops = False
+    source = UNENDED_OR_RUNNING
     eligible = WAITING_STATES | {JobState.WAITING_EXTERNAL, JobState.RUNNING}
     leads_to_runs = False
     holds_by_default = can_be_rule = True
@@ -56,34 +59,32 @@ class Cancel(Kind):
     running: bool | None = Field(
         default=None,
         title="Running jobs",
-        description="Cancelling a running job can't be undone.",
+        description="Ending a running attempt can't be undone.",
         json_schema_extra={
             "oneOf": [
-                {"const": False, "title": "Let them finish"},
-                {"const": True, "title": "Cancel them, too"},
+                {"const": False, "title": "Let their attempts finish"},
+                {"const": True, "title": "End their attempts now"},
             ]
         },
     )
 
-    @property
-    def states(self) -> frozenset[JobState]:
-        return self.eligible if self.running else self.eligible - {JobState.RUNNING}
-
-    @property
-    def jobs(self) -> JobSource:
-        return UNENDED_OR_RUNNING if self.running else UNENDED
-
-    @property
-    def statement(self) -> str:
-        return "kinds/cancel_running" if self.running else super().statement
+    def for_filter(self, job_filter: JobFilter) -> Self:
+        if self.running is None and job_filter.implied_state is JobState.RUNNING:
+            raise invalid_field(
+                "state",
+                "cancel lets running jobs finish their attempt, and the search selects no others",
+                hint='to end their attempts now, add "running": true to the spec; with "running": '
+                "false, they only get no further attempt",
+            )
+        return self
 
     def warnings(self) -> list[str]:
         if not self.running:
             return []
-        return ["Running jobs are cancelled, too. For them, this can't be undone."]
+        return ["Running attempts are ended at once. For their jobs, this can't be undone."]
 
     def params(self) -> dict[str, Any]:
-        return {"cancel_reason": self.reason}
+        return {"cancel_reason": self.reason, "ends_attempts": bool(self.running)}
 
     def target(self) -> str:
         return ""

@@ -61,11 +61,8 @@ def _running_phases(job_filter: JobFilter) -> tuple[str, ...]:
         return ("ids",)
     if job_filter.state is JobState.RUNNING:
         return ("running",)
-    return (
-        _waiting_phases(job_filter)
-        if job_filter.state
-        else ("running", *_waiting_phases(job_filter), "started")
-    )
+    # Running jobs come last, so that `max_jobs` takes waiting ones first.
+    return _waiting_phases(job_filter) + (() if job_filter.state else ("started",))
 
 
 def _retriable_phases(job_filter: JobFilter) -> tuple[str, ...]:
@@ -109,12 +106,9 @@ WAITING: Final = JobSource(
 DUPLICATES: Final = JobSource(
     WAITING.by_id, WAITING.by_walk, lambda _: ("compared",), comparison="kinds/duplicates"
 )
-UNENDED: Final = JobSource(
-    _statement("kinds/unended_by_id"), _statement("kinds/unended_by_walk"), _waiting_phases
-)
 UNENDED_OR_RUNNING: Final = JobSource(
-    _statement("kinds/unended_or_running", jobs=UNENDED.by_id),
-    _statement("kinds/unended_or_running", jobs=UNENDED.by_walk),
+    _statement("kinds/unended_or_running", jobs=_statement("kinds/unended_by_id")),
+    _statement("kinds/unended_or_running", jobs=_statement("kinds/unended_by_walk")),
     _running_phases,
 )
 FAILED: Final = _ended("failed")

@@ -76,16 +76,17 @@ SELECT d.*, NULL::int, NULL::bigint, NULL::smallint
 -- index: batch_operation_items, deferred_jobs, finished_jobs and unique_keys primary keys; the
 --        indexes of {current}
 -- params: undo_of, undos (the earlier ones), also_ran
-SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind) AS kind, n.queue, n.state, n.priority,
-       coalesce(j.args, d.args, f.args) AS args, i.before,
-       coalesce(j.attempt, d.attempt, f.attempt) AS attempt,
-       coalesce(j.created_at, d.created_at, f.created_at) AS created_at,
-       coalesce(j.run_at, d.run_at, f.run_at, f.created_at) AS run_at,
-       coalesce(j.tags, d.tags, f.tags, ARRAY[]::text[]) AS tags,
-       coalesce(j.metadata, d.metadata, f.metadata) AS metadata,
-       coalesce(j.errors, d.errors, f.errors) AS errors,
+SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind, a.kind) AS kind, n.queue, n.state,
+       n.priority, coalesce(j.args, d.args, f.args, a.args) AS args, i.before,
+       coalesce(j.attempt, d.attempt, f.attempt, a.attempt) AS attempt,
+       coalesce(j.created_at, d.created_at, f.created_at, a.created_at) AS created_at,
+       coalesce(j.run_at, d.run_at, f.run_at, f.created_at, a.run_at) AS run_at,
+       coalesce(j.tags, d.tags, f.tags, a.tags, ARRAY[]::text[]) AS tags,
+       coalesce(j.metadata, d.metadata, f.metadata, a.metadata) AS metadata,
+       coalesce(j.errors, d.errors, f.errors, a.errors) AS errors,
        coalesce(
-           CASE WHEN i.before ->> 'state' = 'running' THEN 'was_running'
+           CASE WHEN a.id IS NOT NULL THEN awa.why_attempt_stays_last(%(undo_of)s, i.job_id)
+                WHEN i.before = jsonb_build_object('state', 'running') THEN 'was_running'
                 WHEN f.state = 'cancelled' AND EXISTS (
                      SELECT FROM awa.cancelled_again_since(i.job_id, i.before, i.lane_id,
                                                            i.processed_at)) THEN 'cancelled_again'
@@ -126,9 +127,11 @@ SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind) AS kind, n.queue, n.stat
   LEFT JOIN LATERAL (SELECT k.* FROM awa.ready_entries k
                       WHERE j.lane_seq IS DISTINCT FROM i.lane_seq AND k.slot = j.slot
                         AND k.lane_id = j.lane_id AND k.lane_seq = j.lane_seq OFFSET 0) e ON true
- CROSS JOIN LATERAL (SELECT coalesce(j.queue, d.queue, f.queue) AS queue,
-                            coalesce(j.state, d.state, f.state) AS state,
-                            coalesce(j.priority, d.priority, f.priority) AS priority) n
+  LEFT JOIN LATERAL (SELECT k.* FROM awa.find_job(i.job_id) k
+                      WHERE i.before ? 'may_finish' AND k.state = 'running' OFFSET 0) a ON true
+ CROSS JOIN LATERAL (SELECT coalesce(j.queue, d.queue, f.queue, a.queue) AS queue,
+                            coalesce(j.state, d.state, f.state, a.state) AS state,
+                            coalesce(j.priority, d.priority, f.priority, a.priority) AS priority) n
  CROSS JOIN LATERAL (SELECT n.state <> 'waiting_external' AND awa.is_wanted_back(
        i.before, i.processed_at, l.queue, n.queue, coalesce(d.metadata, e.metadata),
        coalesce(d.replaced_at, e.replaced_at))) back(is_wanted)

@@ -15,7 +15,6 @@ from awa.batch.kinds.effects import Effect, values
 from awa.batch.kinds.sources import JobSource
 from awa.core.errors import invalid_field
 from awa.core.pydantic_errors import checked_by
-from awa.core.warning_codes import Code, Coded
 
 
 def check_undoable(name: object) -> str:
@@ -88,13 +87,6 @@ class Undo(Kind):
     @property
     def needs_admin(self) -> bool:
         return get(self.op_kind).is_for_admins()
-
-    def warnings(self) -> list[str]:
-        if not get(self.op_kind).undo_moves_jobs:
-            return []
-        return [
-            Coded(Code.ROUTINE, "Restored jobs that are available go to the end of their queue.")
-        ]
 
     def params(self) -> dict[str, Any]:
         return {"undo_of": UUID(self.operation_id)}

@@ -3,5 +3,9 @@
 -- moves: available | scheduled | retryable | waiting_external | failed | cancelled -> any of them
 -- params: undo_of (that operation)
 SELECT r.*
+  FROM (SELECT rest FROM chunk WHERE cardinality(rest) > 0) unlocked
+ CROSS JOIN awa.undo_last_attempts(%(undo_of)s, unlocked.rest) r
+UNION ALL
+SELECT r.*
   FROM jobs_to_change s
  CROSS JOIN LATERAL awa.undo_changes(%(undo_of)s, s.ids, s.lanes, s.seqs, s.slots) r

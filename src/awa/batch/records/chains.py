@@ -15,6 +15,7 @@ from awa.core.db.run import Row
 from awa.core.errors import NotFound
 from awa.core.fleet.gather import as_databases, gather
 from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code
 from awa.toolkit.fleet import Target
 
 
@@ -141,7 +142,8 @@ class OperationChain:
 
     def other_undos(self, undone: UUID, scope: UndoScope, *, is_whole: bool) -> list[str]:
         """Return the advice about the `other_steps` as sentences with commands."""
-        return [str(advice) for advice in self.other_steps(undone, scope, is_whole=is_whole)]
+        others = self.other_steps(undone, scope, is_whole=is_whole)
+        return [advice.warning(Code.OTHER_STEPS) for advice in others]
 
     def other_steps(self, undone: UUID, scope: UndoScope, *, is_whole: bool) -> list[Advice]:
         """Name the steps that the undo of one of them leaves, with their commands.

@@ -32,7 +32,8 @@ SELECT o.*, o.total_matched - o.processed - o.skipped - o.errored AS pending,
                 jsonb_build_object()) AS totals,
        coalesce((SELECT jsonb_agg(jsonb_build_object('id', u.id, 'state', u.state, 'total_matched',
                                                      u.total_matched,
-                                                     'processed', u.processed)
+                                                     'processed', u.processed,
+                                                     'reselected', u.reselected)
                                                          ORDER BY u.submitted_at, u.id)
                    FROM awa.batch_operations u WHERE u.undo_of = o.id),
                 jsonb_build_array()) AS undos
@@ -87,7 +88,7 @@ WITH moved AS (
            finalized_at = CASE WHEN %(final)s THEN m.at END,
            retention_until = CASE WHEN %(final)s
                THEN m.at + make_interval(secs => %(retention_s)s::float8) END,
-           undo_until = CASE WHEN %(final)s AND %(is_undoable)s AND o.processed > 0
+           undo_until = CASE WHEN %(final)s AND %(is_undoable)s AND o.processed + o.reselected > 0
                THEN least(m.at + make_interval(secs => %(retention_s)s::float8),
                           o.started_at + make_interval(secs => %(jobs_kept_s)s::float8)) END,
            wait_until = NULL,

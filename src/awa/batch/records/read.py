@@ -75,6 +75,8 @@ async def set_state(
         days = settings.batch_op_retention_days if retention_days is None else retention_days
         retention_s = days * DAY_S
         kept_s = jobs_kept_s(operation.op_kind, settings)
+        if operation.pending:
+            await run.row(conn, "awa.settle_last_attempts", {"operation": operation.id})
         await remaining.store(conn, operation)
     params = {
         "id": operation.id,

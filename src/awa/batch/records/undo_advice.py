@@ -8,6 +8,7 @@ from uuid import UUID
 from awa.core.command import Command
 from awa.core.query.searching.filter_arguments import search_words
 from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, Coded
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,3 +85,9 @@ class Advice:
         if self.offer is None:
             return self.fact
         return f"{self.fact} To {self.offer.purpose}: {self.offer.command()}"
+
+    def warning(self, code: Code) -> Coded:
+        """Return the advice as a preview's warning."""
+        if self.offer is None:
+            return Coded(code, self.fact)
+        return Coded(code, f"{self.fact} To {self.offer.purpose}:", command=self.offer.command())

@@ -22,6 +22,7 @@ async def delete_expired(conn: Connection, now: datetime | None = None) -> int:
     maintenance task at once.
     """
     await run.row(conn, "awa.drop_unused_lists", {"names": []})
+    await run.row(conn, "awa.forget_last_attempts")
     deleted = 0
     while deleted < CHUNK_ITEMS:
         chunk = await _chunk(conn, None, now)

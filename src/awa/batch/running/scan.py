@@ -29,7 +29,8 @@ changed. Kinds that select completed jobs read all places at once, by job id (`s
 erasure has two more phases: see `traces`. A kind that compares the matching jobs with each other
 has to see all of them at once, and lists them in one statement (`compared`).
 
-If the filter has a list of values, the final phase `unmatched` reports the values without an item.
+If the filter has a list of values, the phase `unmatched` reports the values without an item. A
+cancellation and its undo end with the phase `cancelled_again`.
 """
 
 from bisect import bisect_right
@@ -42,7 +43,7 @@ from psycopg import sql
 from awa.batch.consequences.change import Change
 from awa.batch.erasing import traces
 from awa.batch.operation import BatchOperation
-from awa.batch.running import scan_confirmed, sequential_order, unmatched
+from awa.batch.running import cancelled_again, scan_confirmed, sequential_order, unmatched
 from awa.batch.selecting import unchecked
 from awa.batch.selecting.candidates import matching, unless_skipped
 from awa.batch.selecting.plan import ParsedOperation
@@ -56,6 +57,7 @@ from awa.core.query.sql import Predicate, compile_filter
 from awa.core.states import JobState
 
 IDS_PAGE_ROWS: Final = 1_000
+UNSTEADY_WALK_ROWS: Final = 20_000
 PAGE_LANES: Final = 500
 COMPARE_MAX_MS: Final = 60_000
 SORTED_LANE_ROWS_MAX: Final = 100_000
@@ -165,6 +167,16 @@ class Scan:
         """Read up to `rows` rows from the cursor on. Returns a cursor of None at the end, or after
         `max_jobs` jobs.
         """
+        if cursor["phase"] == cancelled_again.PHASE:
+            last = await cancelled_again.page(self._conn, self._operation, self._filter, cursor)
+            return ScannedPage(0, 0, last)
+        page = await self._listing_page(cursor, rows)
+        if page.cursor is None:
+            first = await cancelled_again.begin(self._conn, self._operation, self._spec)
+            return replace(page, cursor=first and cursor | first)
+        return page
+
+    async def _listing_page(self, cursor: Cursor, rows: int) -> ScannedPage:
         if cursor["phase"] == unmatched.PHASE:
             next_cursor = await unmatched.page(
                 self._conn, self._operation, self._filter, cursor, rows
@@ -334,25 +346,27 @@ class Scan:
     async def _moved(self, cursor: Cursor) -> ScannedPage:
         """Look up jobs that may have evaded the earlier phases, wherever they are now."""
         after = cursor.get("id", 0)
-        is_ruled = cursor["phase"] == "ruled"
-        page = await (self._held_ids(after) if is_ruled else self._unsteady_ids(after, cursor))
-        if not page:
-            return ScannedPage(0, 0, None)
-        scanned = await self._list("running/scan_ids", {"ids": page})
-        return ScannedPage(len(page), scanned["listed"], {**cursor, "id": page[-1]})
+        if cursor["phase"] == "ruled":
+            page = await self._held_ids(after)
+            last_id = max(page, default=None)
+        else:
+            page, last_id = await self._unsteady_ids(after, cursor)
+        listed = await self._list_ids(page) if page else 0
+        return ScannedPage(len(page), listed, None if last_id is None else cursor | {"id": last_id})
 
-    async def _unsteady_ids(self, after: int, cursor: Cursor) -> list[int]:
-        """Return the next jobs of `started`: running, newly deferred, or new in a lane."""
+    async def _unsteady_ids(self, after: int, cursor: Cursor) -> tuple[list[int], int | None]:
+        """Return the next jobs that run, or are newly deferred or in a lane, and the position."""
         params = {
             "after": after,
             "bound": self._operation.scan_bound,
             "queue": self._filter.queue,
-            "started_at": self._operation.started_at,
             "seen": cursor["seen"],
             "rows": IDS_PAGE_ROWS,
+            "walk": UNSTEADY_WALK_ROWS,
         }
-        ids: list[int] = await run.value(self._conn, "running/unsteady_ids", params)
-        return ids
+        (row,) = await run.rows(self._conn, "running/unsteady_ids", params)
+        ids = row["ids"]
+        return ids, ids[-1] if len(ids) == IDS_PAGE_ROWS else row["last_id"]
 
     async def _held_ids(self, after: int) -> list[int]:
         params = {"id": self._operation.id, "after": after, "rows": IDS_PAGE_ROWS}

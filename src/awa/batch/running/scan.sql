@@ -46,18 +46,25 @@ SELECT ARRAY(SELECT DISTINCT awa.changed_job(p.job_id, p.before) FROM page p
 -- name: unsteady_ids
 -- Returns the next ids of jobs that may have moved during a scan: the running ones, and those that
 -- were deferred or have entered a lane since its start. One snapshot shows all three places.
+-- `last_id` is the last deferred job that was read, or null if no other follows.
 -- index: the indexes of awa.running_jobs; deferred_jobs primary key; ready_entries (lane_id, txid)
--- bound: the running and the deferred jobs, and the rows that have entered lanes since `seen`
--- params: after (job id), bound (greatest job id), queue (null: any), started_at, seen, rows
--- The margin covers an attempt whose end wasn't committed when the scan began.
-SELECT ARRAY(
+-- bound: the running jobs, `walk` deferred ones, and the rows that have entered lanes since `seen`
+-- params: after (job id), bound (greatest job id), queue (null: any), seen, rows, walk
+WITH deferred AS MATERIALIZED (
+    SELECT d.job_id,
+           age(d.xmin) <= age(pg_snapshot_xmin(%(seen)s::text::pg_snapshot)::xid) AS is_new
+      FROM awa.deferred_jobs d
+     WHERE d.job_id > %(after)s AND d.job_id <= %(bound)s
+       AND (%(queue)s::text IS NULL OR d.queue = %(queue)s)
+     ORDER BY d.job_id LIMIT %(walk)s
+), walked AS MATERIALIZED (
+    SELECT CASE WHEN count(*) = %(walk)s THEN max(job_id) END AS last_id FROM deferred
+)
+SELECT walked.last_id, ARRAY(
     SELECT DISTINCT k.id
       FROM (SELECT r.id FROM awa.running_jobs r
             UNION ALL
-            (SELECT d.job_id FROM awa.deferred_jobs d
-              WHERE d.job_id > %(after)s AND (%(queue)s::text IS NULL OR d.queue = %(queue)s)
-                AND d.deferred_at > least(%(started_at)s, now()) - interval '1 minute'
-              ORDER BY d.job_id LIMIT %(rows)s)
+            SELECT d.job_id FROM deferred d WHERE d.is_new
             UNION ALL
             SELECT w.job_id FROM awa.lanes l
              CROSS JOIN LATERAL (
@@ -67,8 +74,9 @@ SELECT ARRAY(
                       AND NOT pg_visible_in_snapshot(e.txid, %(seen)s::text::pg_snapshot)
                     ORDER BY e.txid OFFSET 0) w
              WHERE %(queue)s::text IS NULL OR l.queue = %(queue)s) k
-     WHERE k.id > %(after)s AND k.id <= %(bound)s
-     ORDER BY k.id LIMIT %(rows)s)
+     WHERE k.id > %(after)s AND k.id <= coalesce(walked.last_id, %(bound)s)
+     ORDER BY k.id LIMIT %(rows)s) AS ids
+  FROM walked
 
 
 -- name: in_scan

@@ -1,8 +1,9 @@
 -- A job that runs during its bulk cancellation may finish its attempt, but gets no other. A row in
 -- awa.last_attempts says so, and awa.end_last_attempts cancels the job if it would wait again.
 --
--- The job's item stays pending for a moment, so that a short attempt is counted by its real result.
--- After that, it counts as processed and as `still_running`, and has `may_finish` in `before`.
+-- The job's item stays pending for three passes, which is 1.4 s, so that a short attempt is counted
+-- by its real result. After that, it counts as processed and as `still_running`, and has
+-- `may_finish` in `before`.
 
 -- Locks the open attempts of these jobs, so that none ends before this transaction does.
 -- index: the indexes of awa.running_attempts and awa.lock_claims
@@ -39,12 +40,12 @@ BEGIN
 END $$;
 
 -- Returns the results for those pending items of a cancellation whose job has had a last attempt
--- and is cancelled, or has been in it since before p_decided_before. It counts the latter.
+-- and is cancelled, or is still in it and isn't waited for. It counts the latter.
 -- index: last_attempts_by_job, batch_operation_items primary key
 -- bound: the given rows
--- params: the locked operation; jobs; the positions of their locked attempts; the time
+-- params: the locked operation; jobs; the positions of the locked attempts not to wait for
 CREATE OR REPLACE FUNCTION awa.results_of_last_attempts(
-    p_operation uuid, p_ids bigint[], p_open_seqs bigint[], p_decided_before timestamptz)
+    p_operation uuid, p_ids bigint[], p_open_seqs bigint[])
 RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
@@ -55,8 +56,7 @@ BEGIN
           JOIN awa.batch_operation_items item USING (operation_id, job_id)
          WHERE last.job_id = ANY (p_ids) AND last.operation_id = p_operation
            AND item.state = 'pending'
-           AND (item.before IS NOT NULL
-                OR last.lane_seq = ANY (p_open_seqs) AND last.decided_at < p_decided_before)
+           AND (item.before IS NOT NULL OR last.lane_seq = ANY (p_open_seqs))
     ), counted AS (
         UPDATE awa.batch_operations operation
            SET still_running = operation.still_running
@@ -80,7 +80,8 @@ RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
-    pending_max constant interval := '1 second';
+    waits_max_passes constant int := 3;
+    pass int;
     open record;
     of_others bigint[];
     results awa.change_result[];
@@ -94,8 +95,9 @@ BEGIN
     ON CONFLICT DO NOTHING;
     of_others := ARRAY(SELECT last.job_id FROM awa.last_attempts last
                         WHERE last.lane_seq = ANY (open.seqs) AND last.operation_id <> p_operation);
+    pass := (SELECT own.cursor ->> 'pass' FROM awa.batch_operations own WHERE own.id = p_operation);
     results := ARRAY(SELECT result FROM awa.results_of_last_attempts(
-        p_operation, p_ids, open.seqs, clock_timestamp() - pending_max) result);
+        p_operation, p_ids, CASE WHEN pass > waits_max_passes THEN open.seqs END) result);
     p_ids := ARRAY(SELECT unnest(p_ids) EXCEPT SELECT job_id FROM unnest(results));
     PERFORM awa.reselect_jobs(p_operation, p_ids);
     RETURN QUERY
@@ -121,7 +123,7 @@ DECLARE
                                     WHERE last.operation_id = p_operation);
     seqs constant bigint[] := ARRAY(SELECT locked.lane_seq FROM awa.lock_attempts(ids) locked);
     results constant awa.change_result[] := ARRAY(
-        SELECT result FROM awa.results_of_last_attempts(p_operation, ids, seqs, 'infinity') result);
+        SELECT result FROM awa.results_of_last_attempts(p_operation, ids, seqs) result);
 BEGIN
     IF cardinality(results) = 0 THEN RETURN; END IF;
     UPDATE awa.pending_items item
@@ -171,7 +173,8 @@ BEGIN
     RETURN QUERY
     SELECT result.* FROM awa.finished_jobs ended, awa.not_moved(ended.job_id, 'locked') result
      WHERE ended.job_id = ANY (ids) AND ended.job_id <> ALL (open_ids);
-    FOR job IN SELECT id, awa.why_attempt_stays_last(p_operation, id) AS why FROM unnest(open_ids) id
+    FOR job IN
+        SELECT id, awa.why_attempt_stays_last(p_operation, id) AS why FROM unnest(open_ids) id
     LOOP
         IF job.why IS NULL THEN
             DELETE FROM awa.last_attempts last

@@ -76,7 +76,8 @@ BEGIN
         UNION ALL
         -- A job in its last attempt, or one that was cancelled after it and has a pending item.
         SELECT last.job_id, other.filter = p_search
-          FROM awa.last_attempts last JOIN awa.batch_operations other ON other.id = last.operation_id
+          FROM awa.last_attempts last
+          JOIN awa.batch_operations other ON other.id = last.operation_id
          WHERE last.job_id = ANY (p_ids)
            AND (last.lane_seq IN (SELECT lane_seq FROM running)
                 OR other.finalized_at IS NULL AND last.job_id IN (SELECT job_id FROM jobs))

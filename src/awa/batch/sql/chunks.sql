@@ -53,8 +53,10 @@ BEGIN
 
     -- 3. Skip the jobs about which somebody has decided otherwise. This follows the locks, so that
     -- it sees every decision.
-    INSERT INTO awa.announced_skips (operation_id, job_id, reason)
-    SELECT p_id, job.job_id, job.reason FROM awa.overruled_jobs(p_id, jobs.ids) job
+    INSERT INTO awa.announced_skips (operation_id, job_id, reason, detail)
+    SELECT p_id, job.job_id, job.reason,
+           CASE job.reason WHEN 'cancelled_again' THEN awa.who_reselected(job.job_id) END
+      FROM awa.overruled_jobs(p_id, jobs.ids) job
     ON CONFLICT DO NOTHING;
 
     -- 4. Leave the chunk for awa.picked_chunk.

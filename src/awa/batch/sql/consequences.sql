@@ -85,23 +85,27 @@ BEGIN
                 WHEN workflow_state = 'failed' THEN awa.closed_step_of(step.workflow_id) END;
 END $$;
 
--- Returns whether an ended child belongs to a workflow that no undo restores, because it or a
--- workflow above it was cancelled again.
--- index: finished_jobs, workflow_steps and job_changes primary keys
-CREATE OR REPLACE FUNCTION awa.workflow_stays_cancelled(p_id bigint) RETURNS boolean
+-- Returns whether an ended child belongs to a cancelled workflow that an undo doesn't restore.
+-- index: finished_jobs and workflow_steps primary keys; the indexes of awa.cancelled_with and
+--        awa.is_restorable
+-- params: the child; the operation to undo (null: any); the jobs of the undo's search (null: all)
+CREATE OR REPLACE FUNCTION awa.workflow_stays_cancelled(
+    p_id bigint, p_operation uuid DEFAULT NULL, p_among int8multirange DEFAULT NULL) RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     workflow record;
 BEGIN
-    SELECT parent.job_id, parent.finalized_at INTO workflow
+    SELECT parent.* INTO workflow
       FROM awa.finished_jobs child
       JOIN awa.workflow_steps step ON step.id = child.parent_step
-      JOIN awa.finished_jobs parent ON parent.job_id = step.workflow_id
-     WHERE child.job_id = p_id AND parent.state = 'cancelled';
+     CROSS JOIN awa.cancelled_with(ARRAY[step.workflow_id]) parent
+     WHERE child.job_id = p_id;
     IF NOT FOUND THEN RETURN false; END IF;
     RETURN EXISTS (SELECT FROM awa.repeated_cancellations() again
-                    WHERE again.job_id = workflow.job_id AND again.at > workflow.finalized_at)
-        OR awa.workflow_stays_cancelled(workflow.job_id);
+                    WHERE again.job_id = workflow.job_id AND again.at > workflow.cancelled_at)
+        OR p_operation IS NOT NULL AND NOT awa.is_restorable(p_operation, workflow.root_id)
+        OR (workflow.root_id <@ p_among) IS FALSE
+        OR awa.workflow_stays_cancelled(workflow.job_id, p_operation, p_among);
 END $$;
 
 -- Returns the tags of a job after the changes of awa.amend_jobs.

@@ -4,7 +4,7 @@
 --   operation                  later decision              reason of the skip
 --   retry, retry_from_dlq      a cancellation              cancelled_since
 --   move_queue, set_priority   another queue or priority   moved_away, which the item records as `moved`
---   an undo that restarts      awa.cancel_again            cancelled_again
+--   an undo that restarts      a second cancellation       cancelled_again
 --
 -- Another operation counts from its request, and not from the chunk that changed the job. So
 -- requests in a row keep their meaning, although the first is still running during the second.
@@ -250,6 +250,10 @@ BEGIN
     ELSIF awa.kind_is(operation.op_kind, 'only_moves') THEN
         RETURN QUERY
         SELECT id, 'moved_away' FROM awa.moved_since(p_ids, awa.requested_at(first), operation) id;
+    ELSIF operation.op_kind = 'cancel' AND NOT operation.spec @> '{"running": true}' THEN
+        -- Another cancellation already allows these jobs no further attempt.
+        RETURN QUERY SELECT last.job_id, 'cancelled' FROM awa.in_last_attempt(p_ids) last
+                      WHERE last.operation_id <> p_operation;
     ELSIF operation.undo_of IS NOT NULL THEN
         RETURN QUERY
         SELECT DISTINCT item.job_id, 'cancelled_again'

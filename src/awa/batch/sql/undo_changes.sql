@@ -7,8 +7,8 @@
 --        `before`
 -- params: the operation to undo; the result of awa.lock_jobs_set in this transaction (null
 --         positions: not in a lane). Returns the same as awa.relocate. For skipped jobs, the
---         outcome is moved_away, changed_since, waiting_external, finished, cancelled, was_running
---         or forgotten.
+--         outcome is moved_away, changed_since, waiting_external, finished, cancelled,
+--         was_running, forgotten, or that of awa.undo_failures.
 -- Runs in a new statement after the caller has locked the rows, so it sees all committed changes.
 -- With p_also_ran, a job that still waits in the queue to which it was moved returns even if it has
 -- run since. The option is also read from the undo's stored spec, so a leader needn't pass it.
@@ -25,6 +25,8 @@ DECLARE
          WHERE o.id = nullif(current_setting('awa.chunk_of', true), '')::uuid
            AND o.spec @> '{"also_ran": true}');
     jobs record;  -- a group of jobs that one call can restore, or that share a reason to be skipped
+    refused awa.change_result[];
+    others record;
 BEGIN
     PERFORM awa.require_read_committed();
     FOR jobs IN
@@ -54,8 +56,18 @@ BEGIN
     LOOP
         IF jobs.restores_state THEN
             -- The operation changed their state or due time, as a cancellation or a retry does.
-            RETURN QUERY SELECT * FROM awa.restore_jobs(
-                jobs.ids, jobs.lanes, jobs.seqs, jobs.slots, jobs.befores);
+            refused := ARRAY(SELECT result
+                               FROM awa.undo_failures(p_operation, jobs.ids, jobs.befores) result);
+            others := awa.without_jobs(jobs.ids, jobs.lanes, jobs.seqs, jobs.slots,
+                                       ARRAY(SELECT job_id FROM unnest(refused)));
+            RETURN QUERY
+            SELECT * FROM unnest(refused)
+            UNION ALL
+            SELECT * FROM awa.restore_jobs(
+                others.ids, others.lanes, others.seqs, others.slots,
+                CASE WHEN cardinality(refused) = 0 THEN jobs.befores
+                     ELSE ARRAY(SELECT jobs.befores[array_position(jobs.ids, id)]
+                                  FROM unnest(others.ids) id) END);
         ELSIF jobs.shared_before ?| '{with_tags,without_tags,max_attempts}' THEN
             RETURN QUERY SELECT * FROM awa.amend_jobs(
                 jobs.ids, jobs.lanes, jobs.seqs, jobs.slots, jobs.shared_before);
@@ -131,7 +143,7 @@ LANGUAGE sql VOLATILE AS $$
         SELECT job.id, job.lane_id, job.lane_seq, job.slot, item.before,
                -- The first matching case decides. Null means that the job can be restored.
                CASE WHEN item.before IS NULL THEN 'forgotten'
-                    WHEN item.before ->> 'state' = 'running' THEN 'was_running'
+                    WHEN item.before = '{"state": "running"}' THEN 'was_running'
 
                     -- An ended job is restored only if the operation itself ended it. The first
                     -- case is a shortcut, because awa.is_as_ended is too slow to call for each job.

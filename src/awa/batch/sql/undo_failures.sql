@@ -130,7 +130,8 @@ BEGIN
                   FROM unnest(children.ids, children.steps) child(id, step) GROUP BY step) family
           FULL JOIN awa.closed_steps(ARRAY(SELECT DISTINCT unnest(children.steps))) refused
             ON refused.step_id = family.step,
-               unnest(family.ids) id, awa.not_moved(id, refused.why, NULL, refused.workflow_id) result
+               unnest(family.ids) id,
+               awa.not_moved(id, refused.why, NULL, refused.workflow_id) result
          WHERE coalesce(refused.why, '') > '');
     RETURN QUERY SELECT * FROM unnest(closed);
     FOR failure IN

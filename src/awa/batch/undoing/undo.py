@@ -37,7 +37,7 @@ from awa.batch.previewing import lists
 from awa.batch.previewing.preview import whole_preview
 from awa.batch.records import chains, parts, read
 from awa.batch.records.read import hold, no_such_operation
-from awa.batch.records.short_ids import resolve
+from awa.batch.records.short_ids import resolve, short
 from awa.batch.records.undo_advice import UndoScope
 from awa.batch.rows import Operation, Preview, UndoSummary
 from awa.batch.selecting.candidates import Candidates, Counts, matching
@@ -49,14 +49,14 @@ from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import Conflict, NotFound, ValidationError, invalid_field
-from awa.core.fleet.gather import Databases, as_databases, gather, is_fleet, is_member, only
+from awa.core.fleet.gather import Databases, as_databases, gather, is_fleet, only
 from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
 from awa.core.settings import PlanLimits
-from awa.core.warning_codes import Code, coded, reworded
+from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, Coded, coded, worst_first
 from awa.toolkit.fleet import Target
-from awa.toolkit.hints import for_database
 
 
 def check_undoable(operation: Operation, undos: Sequence[UndoSummary]) -> None:
@@ -78,7 +78,8 @@ def check_undoable(operation: Operation, undos: Sequence[UndoSummary]) -> None:
             "wait until that has ended",
             active[-1],
         )
-    if undos and sum(undo["processed"] for undo in undos) >= operation["processed"]:
+    undone = sum(undo["processed"] + undo["reselected"] for undo in undos)
+    if undos and undone >= operation["processed"] + operation["reselected"]:
         raise _refused(
             operation,
             f"operation {operation['id']} has already been undone by {undos[-1]['id']}",
@@ -102,7 +103,7 @@ def _check_kept(operation: Operation) -> None:
         check_kind(undo_spec(operation)["op_kind"])
     except ValidationError as error:
         raise _refused(operation, error.fields[0].message) from None
-    if not operation["processed"]:
+    if not (operation["processed"] or operation["reselected"]):
         raise _refused(
             operation, f"operation {operation['id']} changed nothing, so there is nothing to undo"
         )
@@ -137,6 +138,7 @@ def _refused(
 BY_ID_MAX_JOBS: Final = 2_000
 GONE_MAX_JOBS: Final = 10_000
 EFFECTS_MAX_COUNT: Final = 3
+NAMED_MAX_OPERATIONS: Final = 3
 _NOT_WAITING: Final = "not_waiting"
 
 
@@ -165,7 +167,12 @@ class UndoTarget:
             why_not=sql.SQL("j.why"),
             ended_at=run.statement("undoing/ended_at"),
             unchanged=sql.SQL("false"),
-            params={"undo_of": self.operation["id"], "undos": undos, "also_ran": self.also_ran},
+            params={
+                "undo_of": self.operation["id"],
+                "undos": undos,
+                "also_ran": self.also_ran,
+                "among": None,
+            },
             counts="undoing/undo_counts",
             sample="undoing/undo_sample_edited" if kind.changes_args else "undoing/undo_sample",
             renames=self.operation["spec"].get("rename"),
@@ -213,6 +220,11 @@ async def undo(
         parts.refuse_old_ids(databases, filter)
         prepare = partial(undo_submission, operation_id=operation_id, options=options, **selection)
         warnings += await remarks.about(databases, selection["filter"])
+        if not (options.get("plan_token") or selection["filter"].given()):
+            later = await gather(
+                databases, lambda _, conn: _later_cancellations(conn, operation_id)
+            )
+            warnings += dict.fromkeys(text for part in later.results.values() for text in part)
         row = await submit_to(target, databases, prepare, options)
         chain = await chains.of(target, row)
     is_whole = options.get("max_jobs") is None
@@ -279,7 +291,8 @@ async def preview_undo(
     """
     filter, list_warnings = await lists.filter_to_submit(target, filter, {})
     preview = await preview_restored(target, id_or_prefix, filter, **limits)
-    return preview | {"warnings": coded(Code.LIST, list_warnings) + preview["warnings"]}
+    warnings = [*coded(Code.LIST, list_warnings), *preview["warnings"]]
+    return preview | {"warnings": worst_first(warnings)}
 
 
 async def preview_restored(
@@ -316,7 +329,7 @@ async def preview_restored(
     preview["warnings"] = [
         *coded(Code.OTHER_STEPS, chain_warnings),
         *preview["warnings"],
-        *coded(Code.NOT_MOVED_BACK, map(str, advice)),
+        *(part.warning(Code.NOT_MOVED_BACK) for part in advice),
     ]
     return await with_approval(target, preview, gathered, with_policy=not is_subset)
 
@@ -349,19 +362,36 @@ async def _preview_part(
     advice = await advise(conn, counted, max_ms=max_ms)
     read = partial(run.rows, conn, "advice/undone_relatives", {"id": operation["id"]})
     family_warnings = await relatives.warnings(conn, get(spec.op_kind).undo_relatives, read)
-    warnings = spec.warnings() if counted.summary["total_matched"] else []
-    ordered = partial(run.rows, conn, "undoing/ordered_job", {"id": operation["id"]})
-    if warnings and await rows_if_quick(conn, ordered) != []:
-        warnings = [f"{warnings[0]} Newer jobs with the same ordering key may run before them."]
+    warnings = []
+    if counted.summary["total_matched"] and get(spec.op_kind).undo_moves_jobs:
+        ordered = partial(run.rows, conn, "undoing/ordered_job", {"id": operation["id"]})
+        if await rows_if_quick(conn, ordered) != []:
+            warnings = ["Newer jobs with the same ordering key may run before the restored ones."]
     findings = [
+        *await _later_cancellations(conn, operation_id, jobs.among),
         *advice.findings,
         *family_warnings,
         *await _of_same_effect(conn, spec, jobs, max_ms),
     ]
-    if is_member(database):
-        findings = [reworded(text, for_database(text, database)) for text in findings]
     advice = replace(advice, findings=findings, of_kind=coded(Code.EFFECT_OF_KIND, warnings))
     return Part(counted.having(undo_of=operation["id"]), advice)
+
+
+async def _later_cancellations(
+    conn: Connection, operation_id: UUID, among: str | None = None
+) -> list[str]:
+    """Name the operations that keep some of the jobs cancelled."""
+    params = {"id": operation_id, "among": among, "limit": NAMED_MAX_OPERATIONS}
+    return [
+        Coded(
+            Code.FINDING,
+            f"This skips {quantity(row['jobs'])} that operation {short(row['id'])} by "
+            f"{row['submitted_by']} has cancelled too. To restore such jobs, undo it first:",
+            command=Command.of("bulk", "undo", row["id"]),
+            jobs=row["jobs"],
+        )
+        for row in await run.rows(conn, "undoing/later_cancellations", params)
+    ]
 
 
 async def _of_same_effect(conn: Connection, undo: Undo, jobs: Candidates, max_ms: int) -> list[str]:
@@ -381,7 +411,7 @@ async def _of_same_effect(conn: Connection, undo: Undo, jobs: Candidates, max_ms
             count_relatives = partial(read, "advice/relatives")
             warnings += spec.warnings() + await spec.findings(read)
             warnings += await relatives.warnings(conn, spec.relatives, count_relatives)
-    return coded(Code.EFFECT_OF_KIND, dict.fromkeys(warnings))
+    return list(dict.fromkeys(warnings))
 
 
 async def _target(

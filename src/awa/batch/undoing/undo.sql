@@ -64,7 +64,8 @@ SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS a
 -- index: batch_operations (undo_of)
 -- bound: the undos of one operation
 -- params: id
-SELECT u.id, u.state, u.total_matched, u.processed, u.submitted_by, u.submitted_at, u.finalized_at
+SELECT u.id, u.state, u.total_matched, u.processed, u.reselected, u.submitted_by, u.submitted_at,
+       u.finalized_at
   FROM awa.batch_operations u
  WHERE u.undo_of = %(id)s
  ORDER BY u.submitted_at, u.id
@@ -125,4 +126,31 @@ SELECT e.op_kind, e.spec, range_agg(int8range(j.id, j.id + 1))::text AS ids
        ) e(op_kind, spec)
  WHERE {filter}
  GROUP BY 1, 2 ORDER BY count(*) DESC, 1, 2
+ LIMIT %(limit)s
+
+
+-- name: later_cancellations
+-- Returns the operations that keep an operation's jobs from being restored, the newest first.
+-- index: reselected_jobs, batch_operation_items and finished_jobs primary keys
+-- bound: the jobs that later cancellations have selected again
+-- params: id, among (job ids; null: any), limit
+SELECT step.id, step.submitted_by, count(*) AS jobs
+  FROM awa.batch_operations later
+ CROSS JOIN LATERAL (SELECT * FROM awa.reselected_jobs k
+                      WHERE k.operation_id = later.id AND k.is_in_force OFFSET 0) again
+ CROSS JOIN LATERAL (SELECT * FROM awa.batch_operation_items k
+                      WHERE k.operation_id = %(id)s AND k.job_id = again.job_id OFFSET 0) item
+  JOIN awa.batch_operations step ON step.id = again.last_step
+ WHERE later.reselected > 0
+   AND later.updated_at > (SELECT o.submitted_at FROM awa.batch_operations o WHERE o.id = %(id)s)
+   AND (%(among)s::int8multirange IS NULL OR again.job_id <@ %(among)s::int8multirange)
+   AND item.state = 'processed' AND item.lane_id IS NULL
+   AND CASE WHEN item.before ? 'may_finish'
+            THEN awa.why_attempt_stays_last(%(id)s, item.job_id) = 'cancelled_again'
+            ELSE again.at > item.processed_at AND EXISTS (
+                 SELECT FROM awa.finished_jobs job
+                  WHERE job.job_id = item.job_id AND job.finalized_at <= item.processed_at
+                 OFFSET 0) END
+ GROUP BY step.id
+ ORDER BY step.submitted_at DESC
  LIMIT %(limit)s

@@ -68,7 +68,8 @@ class Hooks:
         """Add the event of an ended attempt. The end is committed, and `state` is the job's new
         state.
         """
-        event = Event.WAITING if ending.outcome == _WAITED else _EVENTS[state]
+        has_waited = ending.outcome == _WAITED and state != "cancelled"
+        event = Event.WAITING if has_waited else _EVENTS[state]
         if self._hooks.get(event):
             job = RunningJob(attempt, _args_of(attempt))
             runtime_id = attempt.ledger.runtime_id

@@ -27,3 +27,6 @@ CREATE INDEX reselected_jobs_by_step ON awa.reselected_jobs (last_step, job_id);
 ALTER TABLE awa.batch_operations
     ADD COLUMN still_running bigint NOT NULL DEFAULT 0,
     ADD COLUMN reselected bigint NOT NULL DEFAULT 0;
+
+-- It gets two parameters with defaults.
+DROP FUNCTION IF EXISTS awa.workflow_stays_cancelled(bigint);

@@ -29,6 +29,8 @@ DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     only_slot smallint;  -- the slot of all claim rows, or null if they are in several
     ended record;
+    has_last_attempts boolean;
+    cancelled_seqs bigint[];
     breaker_failures awa.rule_failures[];
 BEGIN
     PERFORM awa.require_read_committed();
@@ -51,7 +53,8 @@ BEGIN
 
     -- 2 to 6. End the attempts. This is a new statement, so it sees closures and callback responses
     -- that were committed before the locks were granted.
-    IF p_callbacks IS NULL THEN
+    has_last_attempts := EXISTS (SELECT FROM awa.last_attempts l WHERE l.lane_seq = ANY (p_seqs));
+    IF p_callbacks IS NULL AND NOT has_last_attempts THEN
         RETURN QUERY SELECT * FROM awa.finish_with_outcomes(
             own_txid, p_runtime, p_lanes, p_claim_nos, p_seqs, p_outcomes, p_delays_s, p_errors,
             p_metadata, NULL, only_slot);
@@ -61,12 +64,23 @@ BEGIN
                                         p_outcomes, p_delays_s, p_errors, p_metadata,
                                         p_callbacks, only_slot) f;
         -- Callbacks that got their response before the wait continue at once.
-        RETURN QUERY SELECT u.lane_seq, coalesce(a.state, u.state)
-          FROM unnest(ended.seqs, ended.states) u(lane_seq, state)
-          LEFT JOIN awa.apply_callbacks(own_txid, ARRAY(
-               SELECT c.callback_id FROM awa.callbacks c
-                WHERE c.callback_id = ANY (p_callbacks) AND c.resolution IS NOT NULL
-                  AND c.applied_at IS NULL)) a ON a.lane_seq = u.lane_seq;
+        IF p_callbacks IS NOT NULL THEN
+            SELECT array_agg(u.lane_seq) AS seqs, array_agg(coalesce(a.state, u.state)) AS states
+              INTO ended
+              FROM unnest(ended.seqs, ended.states) u(lane_seq, state)
+              LEFT JOIN awa.apply_callbacks(own_txid, ARRAY(
+                   SELECT c.callback_id FROM awa.callbacks c
+                    WHERE c.callback_id = ANY (p_callbacks) AND c.resolution IS NOT NULL
+                      AND c.applied_at IS NULL)) a ON a.lane_seq = u.lane_seq;
+        END IF;
+        -- Jobs that an operation has cancelled during their attempt don't wait again.
+        IF has_last_attempts THEN
+            cancelled_seqs := awa.end_last_attempts(ended.seqs);
+        END IF;
+        RETURN QUERY
+        SELECT u.lane_seq,
+               CASE WHEN u.lane_seq = ANY (cancelled_seqs) THEN 'cancelled' ELSE u.state END
+          FROM unnest(ended.seqs, ended.states) u(lane_seq, state);
     END IF;
 
     -- 7. Record failures for breakers, delete the rows in awa.attempts, and notify clients that

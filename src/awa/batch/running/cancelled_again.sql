@@ -1,0 +1,48 @@
+-- name: reselect_since
+-- Returns awa.others_cancel_since for a cancellation, as text.
+-- params: id
+SELECT awa.others_cancel_since(o.filter)::text FROM awa.batch_operations o WHERE o.id = %(id)s
+
+
+-- name: reselect_page
+-- Records the matching jobs among the next cancelled ones. Returns where the next page begins, or
+-- null after the last one.
+-- index: finished_jobs_expiring; finished_jobs primary key for ids
+-- bound: `rows` ended jobs, and those that ended at the same time as the last of them
+-- params: id (the cancellation), since, rows (null: all), and the parameters of the filter
+WITH page AS MATERIALIZED (
+    SELECT coalesce((SELECT f.finalized_at FROM awa.finished_jobs f
+                      WHERE f.state <> 'completed' AND f.kept_as_letter IS NULL
+                        AND f.finalized_at > %(since)s::timestamptz AND %(rows)s::int IS NOT NULL
+                      ORDER BY f.finalized_at OFFSET %(rows)s::int LIMIT 1), 'infinity') AS until
+)
+SELECT nullif(page.until, 'infinity')::text AS until
+  FROM page, awa.reselect_jobs(%(id)s, ARRAY(
+           SELECT j.id FROM awa.finished_places j
+            WHERE j.state = 'cancelled' AND j.finalized_at >= %(since)s::timestamptz
+              AND j.finalized_at < (SELECT until FROM page) AND {filter}))
+
+
+-- name: switch_reselected
+-- Reverses what an operation has decided about the next already cancelled jobs that match its undo.
+-- Returns the last job id of the page, or null after the last page.
+-- index: reselected_jobs_by_step; the indexes of awa.job_places
+-- bound: `rows` jobs
+-- params: id (the undo), undo_of, after (job id), rows, has_search, and the parameters of the
+--         filter
+WITH page AS MATERIALIZED (
+    SELECT ARRAY(SELECT again.job_id FROM awa.reselected_jobs again
+                  WHERE again.last_step = %(undo_of)s AND again.job_id > %(after)s
+                  ORDER BY again.job_id LIMIT %(rows)s) AS ids
+), switched AS (
+    UPDATE awa.reselected_jobs again SET is_in_force = NOT again.is_in_force, last_step = %(id)s
+     WHERE again.last_step = %(undo_of)s AND again.job_id = ANY ((SELECT ids FROM page)::bigint[])
+       AND (NOT %(has_search)s OR EXISTS (
+            SELECT FROM (SELECT * FROM awa.job_places k WHERE k.id = again.job_id OFFSET 0) j
+             WHERE {filter}))
+    RETURNING 1
+), counted AS (
+    UPDATE awa.batch_operations o SET reselected = o.reselected + (SELECT count(*) FROM switched)
+     WHERE o.id = %(id)s AND EXISTS (SELECT FROM switched)
+)
+SELECT ids[%(rows)s] AS last_id FROM page
