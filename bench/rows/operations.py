@@ -22,6 +22,7 @@ SPECS: dict[str, dict[str, Any]] = {
     "retry": {},
     "reschedule": {"shift_seconds": 86_400},
 }
+TERMS = {"retry": {"state": "cancelled"}}
 AFTER_THE_MOVE = {
     "undo": "undo the move",
     "add_tags": "add a tag to 100,000 jobs",
@@ -52,7 +53,8 @@ def _seconds_by_kind(testbed: Testbed) -> dict[str, float]:
     """Run the operations on a new backlog. Each must change all of its jobs."""
     jobs = testbed.scaled(JOBS, QUICK_JOBS)
     operations = [
-        {"op_kind": kind, "spec": spec, "filter": {"kind": "noop"}} for kind, spec in SPECS.items()
+        {"op_kind": kind, "spec": spec, "filter": {"kind": "noop", **TERMS.get(kind, {})}}
+        for kind, spec in SPECS.items()
     ]
     with testbed.fresh(AWA) as url:
         fill(url, AWA, jobs)

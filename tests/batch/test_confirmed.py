@@ -61,9 +61,10 @@ async def test_older_jobs_that_begin_to_match_while_it_waits_are_left_out(conn, 
 async def test_older_jobs_that_end_after_the_preview_are_left_out(conn, runner, kind):
     ids = await add_jobs(conn, 23, queue="mail")
     await operate(conn, runner, "cancel", {}, {"ids": ids[20:]})
-    token = await token_of(conn, kind, MAIL)
+    cancelled = MAIL | {"state": "cancelled"}
+    token = await token_of(conn, kind, cancelled)
     await operate(conn, runner, "cancel", {}, MAIL)
-    submitted = await submit(conn, kind, MAIL, {}, plan_token=token)
+    submitted = await submit(conn, kind, cancelled, {}, plan_token=token)
     assert await result_of(conn, runner, submitted) == ("completed", 3, 20)
 
 

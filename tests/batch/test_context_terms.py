@@ -57,9 +57,7 @@ async def test_one_tenant_is_found_held_deduplicated_and_restored(
     conn, search = world.conn, f"{prefix}tenant=acme"
     acme, globex = await add(3, tenant="acme"), await add(2, tenant="globex")
     assert await counts(conn, f"{prefix}tenant") == {"acme": 3, "globex": 2}
-    (warning,) = (await preview(conn, "dedupe", WORK, {"per": "args"}))["warnings"]
-    assert "one tenant at a time" in warning
-    assert "-is:labelled" not in warning
+    assert (await preview(conn, "dedupe", WORK, {"per": "args"}))["skipped"] == 1
     assert (await preview(conn, "dedupe", where(search), {"per": "args"}))["warnings"] == []
 
     await rules.create(world, "hold", **where(search))

@@ -208,13 +208,13 @@ async def test_skip_that_passes_after_the_preview_restores_no_job(conn, runner):
     await add_jobs(conn, 1, **UNIQUE)
     cancelled = (await operate(conn, runner, "cancel", {}, WORK))["id"]
     await add_jobs(conn, 1, **UNIQUE)
-    plan = await token(conn, "retry", {})
+    plan = await token(conn, "retry", {}, {"state": "cancelled"})
     seen = await preview_undo(conn, cancelled)
     operation = await undo(conn, cancelled, plan_token=seen["plan_token"])
     await world.finish(await world.claim(limit=1))
     assert (await ended(conn, runner, operation))["processed"] == 0
     with pytest.raises(PlanDrifted, match="1 fewer to skip"):
-        await submit(conn, "retry", WORK, {}, **plan)
+        await submit(conn, "retry", {"state": "cancelled"}, {}, **plan)
 
 
 async def test_unique_conflicts_do_not_count_towards_the_error_budget(conn, runner, monkeypatch):

@@ -29,6 +29,7 @@ SPECS = {name: kind.example() for name, kind in KINDS.items()} | {
 }
 # The kinds that have something to undo in these jobs.
 UNDONE = [name for name, kind in KINDS.items() if kind.undoable and "retryable" in kind.eligible]
+WITH_CANCELLED = WORK | {"states": ["cancelled", "retryable"]}
 SKIPPED = {"processed": {"changed": 2}, "skipped": {"cancelled_since": 1}}
 
 
@@ -155,9 +156,10 @@ async def test_retry_skips_a_job_whose_old_cancellation_is_restored(conn, runner
 
 async def test_retry_of_cancelled_jobs_can_be_repeated_after_its_undo(conn, runner, shop):
     await operate(conn, runner, "cancel", {}, WORK)
-    token = (await preview(conn, "retry", WORK, {}))["plan_token"]
+    token = (await preview(conn, "retry", WITH_CANCELLED, {}))["plan_token"]
     for _ in range(3):
-        retry = await finish(conn, runner, await submit(conn, "retry", WORK, {}, plan_token=token))
+        retry = await submit(conn, "retry", WITH_CANCELLED, {}, plan_token=token)
+        retry = await finish(conn, runner, retry)
         assert retry["processed"] == 3
         await undone(conn, runner, retry)
 
@@ -201,7 +203,7 @@ async def test_retry_waits_for_an_open_cancellation_and_then_skips_its_job(
 
 
 async def test_retry_takes_a_job_that_has_expired_meanwhile(conn, runner, shop):
-    retry = await stalled(conn, runner, "retry", WORK, {}, state="running")
+    retry = await stalled(conn, runner, "retry", WITH_CANCELLED, {}, state="running")
     await shop.client.retry(shop.fraud)
     world = await World.on(conn)
     await world.finish(await world.claim(), "cancelled", error={"error": "late", "kind": "Expired"})
@@ -230,7 +232,7 @@ async def test_continuation_leaves_the_job_cancelled(conn, runner, shop, moment)
 @pytest.mark.parametrize("cancel_by", [submit, confirmed])
 async def test_cancel_and_retry_in_a_row_retry_the_jobs(conn, runner, shop, cancel_by, retry_by):
     cancel = await cancel_by(conn, "cancel", WORK, {})
-    retry = await retry_by(conn, "retry", WORK, {})
+    retry = await retry_by(conn, "retry", WITH_CANCELLED, {})
     await run_to_end(runner)
     assert [(await now(conn, one))["processed"] for one in (cancel, retry)] == [3, 3]
 

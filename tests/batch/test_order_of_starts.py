@@ -11,6 +11,8 @@ from tests.batch.kit import WORK, add_jobs, add_scheduled, jobs_by, operate, run
 from tests.batch.ordering import LIMIT, awaited_by, finish, now, stalled
 
 QUEUE = {"queue": "default"}
+CANCELLED = WORK | {"state": "cancelled"}
+WITH_CANCELLED = {"states": ["failed", "cancelled", "retryable"]}
 TAG = ("add_tags", QUEUE, {"tags": ["audit"]})
 EDIT = ("edit_args", WORK, {"set": {"v": "fixed"}})
 MOVE = ("move_queue", WORK, {"queue": "b"})
@@ -62,7 +64,7 @@ async def test_stop_waits_for_a_change_of_its_selection(conn, runner, case, stat
 async def test_stop_waits_for_a_retry(conn, runner, stop, result):
     await add_jobs(conn, 3)
     await operate(conn, runner, "cancel", {}, WORK)
-    earlier = await stalled(conn, runner, "retry", WORK, {}, state="running")
+    earlier = await stalled(conn, runner, "retry", CANCELLED, {}, state="running")
     assert await awaited_by(conn, runner, await submit(conn, stop, WORK, {})) == str(earlier["id"])
     await finish(conn, runner, earlier)
     assert await jobs_by(conn, "state") == {result: 3}
@@ -95,7 +97,7 @@ async def test_ended_jobs_are_repaired_before_they_run_again(conn, runner, is_un
     await add_jobs(conn, 3)
     cancelled = await operate(conn, runner, "cancel", {}, WORK)
     earlier = await stalled(conn, runner, *EDIT, state=state)
-    later = await (undo(conn, cancelled["id"]) if is_undo else submit(conn, "retry", WORK, {}))
+    later = await (undo(conn, cancelled["id"]) if is_undo else submit(conn, "retry", CANCELLED, {}))
     assert await awaited_by(conn, runner, later) == str(earlier["id"])
     assert await jobs_by(conn, "state") == {"cancelled": 3}
     await finish(conn, runner, earlier)
@@ -155,8 +157,11 @@ async def cancelling_news(conn, runner):
 
 async def test_retry_waits_only_for_a_cancellation_whose_jobs_can_match(conn, runner):
     earlier = await cancelling_news(conn, runner)
-    assert await awaited_by(conn, runner, await submit(conn, "retry", QUEUE, {})) is None
-    later = await submit(conn, "retry", {"queue": "mail"}, {})
+    assert (
+        await awaited_by(conn, runner, await submit(conn, "retry", WITH_CANCELLED | QUEUE, {}))
+        is None
+    )
+    later = await submit(conn, "retry", WITH_CANCELLED | {"queue": "mail"}, {})
     assert await awaited_by(conn, runner, later) == str(earlier["id"])
     await finish(conn, runner, earlier)
     assert await jobs_by(conn, "state") == {"available": 4}

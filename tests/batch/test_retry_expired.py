@@ -81,9 +81,10 @@ async def test_preview_counts_the_interrupted_jobs_that_lose_their_limit(
         await operate(world.conn, runner, "cancel", {}, WORK)
     else:
         await world.finish(await world.claim(), "completed")
-    seen = await preview(world.conn, kind, WORK, spec)
+    where = {"state": "cancelled" if kind == "retry" else "completed"}
+    seen = await preview(world.conn, kind, where, spec)
     assert [each["jobs"] for each in seen["consequences"] if "`expires`" in each["text"]] == [count]
-    await operate(world.conn, runner, kind, spec, WORK)
+    await operate(world.conn, runner, kind, spec, where)
     assert (await limits(world.conn))[-3:-1].count(None) == count
 
 

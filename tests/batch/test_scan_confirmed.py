@@ -145,7 +145,7 @@ async def test_operation_with_a_trial_has_all_counts(conn, runner, acme, either_
 
 async def test_ended_jobs_are_looked_up_too(conn, runner, acme):
     await operate(conn, runner, "cancel", {}, {"queue": "default"})
-    operation = await confirm(conn, kind="retry")
+    operation = await confirm(conn, OF_ACME | {"ties": ["cancelled"]}, kind="retry")
     await scanned(conn, runner, operation)
     assert await value(conn, "SELECT count(*) FROM awa.confirmed_jobs")
     assert await result_of(conn, runner, operation) == (6, 0, 1, {})

@@ -279,7 +279,7 @@ def continuation(operation_id: object, options: Mapping[str, Any], *, in_fleet: 
     ]
     *first, last = filter(None, settings)
     listed = f"{', '.join(first)} and {last}" if first else last
-    return Coded(Code.ROUTINE, f"This continues operation {str(operation_id)[:8]}, with {listed}.")
+    return Coded(Code.REMARK, f"This continues operation {str(operation_id)[:8]}, with {listed}.")
 
 
 def selection(operation: Operation) -> str:

@@ -59,8 +59,7 @@ async def test_each_database_of_a_fleet_keeps_one_job(two):
 
         where = {"queue": "email"}
         seen = await fleet.preview_batch_operation("dedupe", {"per": "kind"}, filter=where)
-        (warning,) = seen["warnings"]
-        assert (seen["total_matched"], "different databases" in warning) == (4, True)
+        assert seen["total_matched"] == 4
         dedupe = fleet.bulk.dedupe(where, per="kind", plan_token=seen["plan_token"])
         assert await processed(dedupe) == 4
         assert await processed(fleet.bulk.set_kind(where | {"state": "available"}, kind="new")) == 2

@@ -24,9 +24,11 @@ async def test_delay_does_not_release_the_remaining_jobs_at_once(
     conn: Conn, runner: Runner, kind: str, spec: dict[str, Any], done: int
 ) -> None:
     ids = await (add_letters if kind == "retry_from_dlq" else add_scheduled)(conn, 150)
+    where = WORK
     if kind == "retry":
         await operate(conn, runner, "cancel", {}, WORK)
-    operation = await submit(conn, kind, WORK, spec | {"spread_seconds": 150 * 300})
+        where = {"state": "cancelled"}
+    operation = await submit(conn, kind, where, spec | {"spread_seconds": 150 * 300})
     while (operation["state"], operation["processed"]) != ("running", done):
         assert await runner.step()
         operation = await batch.get(conn, operation["id"])

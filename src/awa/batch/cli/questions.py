@@ -68,7 +68,9 @@ async def ask_separately(
     more = jobs_to_change(full_preview) - jobs_to_change(others)
     if more <= 0 or not jobs_to_change(others):
         return ask(out, full_preview, None, max_jobs, turn=turn), []
-    announcement = f"The search also matches {quantity(more)} that you will be asked about next."
+    announcement = Coded(
+        Code.REMARK, f"The search also matches {quantity(more)} that you will be asked about next."
+    )
     announced = others | {"warnings": [*others["warnings"], announcement]}
     ask(out, announced, None, max_jobs, turn=turn)
     shown_warnings = outline(others).warnings
@@ -90,7 +92,7 @@ def within(planned: Count | None, preview: Preview) -> Preview:
     if planned is None or preview["total_matched"] <= planned.jobs:
         return preview
     warning = Coded(
-        Code.LATER_ARRIVALS,
+        Code.REMARK,
         f"{preview['total_matched']:,} jobs match now, and the details describe them all. The "
         "plan leaves out those that arrived after its preview, but not those that were running.",
     )
@@ -99,5 +101,5 @@ def within(planned: Count | None, preview: Preview) -> Preview:
         "noop": planned.noop,
         "skipped": planned.skipped,
         "times": {"before": [], "after": []},  # they would include the later arrivals
-        "warnings": [warning, *preview["warnings"]],
+        "warnings": [*preview["warnings"], warning],
     }
