@@ -5,6 +5,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 import awa
+from awa.core.db import run
 from awa.cron import backfill, dynamic, history
 from awa.cron import service as cron
 from awa.cron.schedule import make_schedule
@@ -54,6 +55,13 @@ async def test_late_leader_enqueues_nothing_after_the_end(conn, store, missed, t
     row = await history.get(conn, "r")
     assert (row["next_fire_at"], row["missed_ticks"]) == (None, 3 - len(ticks))
     assert (await backfill.backfill(conn, "r", START))["ticks"] == hours(0.5, 1.5)[: 3 - len(ticks)]
+
+
+async def test_resume_keeps_to_an_end_that_was_set_after_it_read_the_schedule(conn, store):
+    await store("@hourly", end=LATER)
+    await cron.pause(conn, "r")
+    await run.rows(conn, "cron/resume", {"name": "r", "next_fire_at": LATER + MONTH})
+    assert (await cron.get(conn, "r"))["next_fire_at"] is None
 
 
 async def test_new_end_keeps_a_due_tick_and_the_records(conn, store):

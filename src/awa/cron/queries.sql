@@ -129,7 +129,8 @@ RETURNING c.name
 -- params: name, next_fire_at: the first tick from now on
 UPDATE awa.cron_jobs c
    SET paused_at = NULL, paused_by = NULL,
-       next_fire_at = CASE WHEN c.paused_at IS NULL THEN c.next_fire_at ELSE %(next_fire_at)s END
+       next_fire_at = CASE WHEN c.paused_at IS NULL THEN c.next_fire_at
+                           ELSE awa.unless_after(%(next_fire_at)s, c.end_at) END
  WHERE c.name = %(name)s
 RETURNING c.name
 

@@ -65,7 +65,7 @@ BEGIN
        SET cron_expr = p_cron_expr, every_s = p_every_s, timezone = p_timezone, missed = p_missed,
            jitter_s = p_jitter_s, offset_s = own_offset_s, args = p_args::json,
            options = p_options::jsonb, declared_at = clock_timestamp(), last_error = NULL,
-           retired_at = NULL,  -- an older release copies a pause in a fleet as a retired schedule
+           retired_at = NULL,  -- early releases stored the pause in a fleet as a retirement
            start_at = p_start, end_at = p_end,
            recorded_since = CASE WHEN has_new_times THEN clock_timestamp()
                                  ELSE c.recorded_since END,
