@@ -240,6 +240,11 @@ async def create(
         return await run.count(conn, "rules/create", params)
 
     _, no_value = await check_selection(databases, rule, settings)
+    if action == "move_queue":  # before any database stores the rule
+        await _each(
+            databases,
+            lambda conn: batch.check_queue_limits(conn, rule.spec, rule.filter, is_rule=True),
+        )
     # The rule comes before the remarks, because every millisecond lets jobs start.
     stored = await _each(databases, store, partial_ok=True)
     row = await _confirmed(databases, params["id"], stored)

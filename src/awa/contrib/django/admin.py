@@ -167,10 +167,10 @@ class JobAdmin(_Pages):
             page["can_hold"] = kind.can_hold and JobState.AVAILABLE in kind.eligible
             page["proposes_hold"] = kind.holds_by_default
             page["is_held"] = kind.holds_by_default if choice is None else choice
-            command = form.spec.command(plan["total_matched"])
+            outline = preview_outline(plan)
+            command = form.spec.command(outline.jobs)
             idempotency_key = uuid4()  # sending the form twice submits one operation
             page |= {"preview": plan, "command": command, "key": idempotency_key}
-            outline = preview_outline(plan)
             page |= {"facts": outline.facts, "remarks": [note.text for note in outline.remarks]}
             page["sample"] = _with_arguments(plan["sample"])
         return self._render(request, "operation", kind.title, about=kind.__doc__, **page)
