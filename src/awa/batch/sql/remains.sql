@@ -51,6 +51,18 @@ BEGIN
         SELECT a.job_id FROM awa.attempts a WHERE a.job_id >= p_from AND a.job_id < p_below);
 END $$;
 
+-- Returns whether a job has one of the values in its tags, its context or its other metadata. These
+-- often say whose job it is, so a longer name doesn't count. The filter `anywhere` uses it too.
+CREATE OR REPLACE FUNCTION awa.labels_mention(p_tags text[], p_metadata jsonb, p_values text[])
+RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF (p_tags <> '{}' OR p_metadata <> '{}') IS NOT TRUE THEN RETURN false; END IF;
+    RETURN awa.json_names(
+        json_build_array(p_tags, awa.own_metadata(p_metadata), p_metadata -> '_awa_checkpoint'),
+        p_values);
+END $$;
+
 -- Returns the jobs in a range of ids that have one of the values, and the edits that keep such a
 -- value for an undo. A longer name that contains a value doesn't count.
 -- index: the indexes of awa.job_places; each table's index on job_id or workflow_id

@@ -156,18 +156,6 @@ CREATE OR REPLACE FUNCTION awa.text_names(p_text text, p_values text[]) RETURNS 
 LANGUAGE sql IMMUTABLE
     RETURN awa.text_mentions(awa.without_longer_names(p_text, p_values), p_values);
 
--- Returns whether a job has one of the values in its tags, its context or its other metadata. These
--- often say whose job it is, so a longer name doesn't count.
-CREATE OR REPLACE FUNCTION awa.labels_mention(p_tags text[], p_metadata jsonb, p_values text[])
-RETURNS boolean
-LANGUAGE plpgsql STABLE AS $$
-BEGIN
-    IF (p_tags <> '{}' OR p_metadata <> '{}') IS NOT TRUE THEN RETURN false; END IF;
-    RETURN awa.json_names(
-        json_build_array(p_tags, awa.own_metadata(p_metadata), p_metadata -> '_awa_checkpoint'),
-        p_values);
-END $$;
-
 -- What other tables keep of a job, apart from job_results: Celery's result, the responses to its
 -- callbacks, and the steps and signals of a workflow. The results of children belong to them.
 CREATE OR REPLACE VIEW awa.job_records (job_id, doc, bytes) AS
