@@ -132,6 +132,15 @@ def test_no_command_shows_a_secret_to_a_viewer_or_controls_the_terminal(
     assert succeeded >= {"job show", "job export", "batch-ops items", "cron show", "workflow show"}
 
 
+def test_no_command_shows_a_secret_to_the_owner_without_reveal(database_url, planted, bare):
+    texts, succeeded = readers.run_commands(
+        lambda *words: bare("--database-url", database_url, *words), planted
+    )
+    assert "job export" in leaks(texts)  # JSON lines stay whole
+    assert [words for words in leaks(texts) if not words.startswith("job export")] == []
+    assert succeeded >= {"job list", "job show", "cron show", "workflow show", "bulk cancel"}
+
+
 def test_no_log_or_notice_has_a_secret_or_controls_the_terminal(original):
     texts = original[2]
     assert (leaks(texts), leaks(texts | {"notices": ""}, CONTROL)) == ({}, {})

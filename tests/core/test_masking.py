@@ -19,9 +19,9 @@ from awa.core.query.redaction.shown import shown as shown_document
 
 HIDDEN = (
     "card cards card_number creditCard api_key apiKey API-KEY x_api_keys apikey "
-    "Authorization passwordHash accessKeyId JWT"
+    "Authorization passwordHash accessKeyId JWT auth basicAuth bearer encryption_key sessionId"
 )
-SHOWN = "discarded tokenize to amount cardinal keys secretary n"
+SHOWN = "discarded tokenize to amount cardinal keys secretary n author authority session signature"
 
 
 @pytest.mark.parametrize("name", HIDDEN.split())
@@ -32,6 +32,13 @@ def test_fields_with_secret_names_are_hidden(name: str) -> None:
 @pytest.mark.parametrize("name", SHOWN.split())
 def test_other_fields_are_visible(name: str) -> None:
     assert DEFAULT_MASK.value({name: "v"}) == ({name: "v"}, False)
+
+
+@pytest.mark.parametrize("name", ["X-Amz-Signature", "x-goog-signature", "Signature", "sig"])
+def test_signature_of_a_presigned_url_is_hidden(name: str) -> None:
+    url = "https://files.example/a.pdf?X-Amz-SignedHeaders=host&design=new&{}={}&expires=60"
+    assert DEFAULT_MASK.text(url.format(name, "9f86d081")) == url.format(name, MASKED)
+    assert MASKED not in NO_MASK.text(url.format(name, "9f86d081"))
 
 
 def test_nested_secrets_are_hidden_in_a_copy() -> None:

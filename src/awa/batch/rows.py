@@ -70,6 +70,7 @@ class UndoSummary(TypedDict):
     state: str
     total_matched: int | None
     processed: int
+    reselected: int
     without: NotRequired[list[str]]
 
 
@@ -111,6 +112,12 @@ class OperationSummary(Result):
     remaining: Annotated[
         dict[str, int] | None,
         "at its end, by state: jobs that it was meant to change and that still matched",
+    ]
+    still_running: Annotated[
+        int, "processed jobs whose attempt could still complete; otherwise they are cancelled"
+    ]
+    reselected: Annotated[
+        int, "already cancelled jobs that it selects too, so that earlier undos skip them"
     ]
     unchecked: Annotated[
         int | None, "jobs that are left out, because the filter can't evaluate their arguments"
@@ -168,6 +175,10 @@ class Operation(OperationSummary):
             leader listed them.
         unchecked: The number of jobs left out because the filter can't evaluate their arguments.
         remaining: The number of jobs, by state, that still needed the change when it ended.
+        still_running: The number of processed jobs that were running. Their attempt may complete,
+            but a cancellation allows no other.
+        reselected: The number of already cancelled jobs that a cancellation has selected too. For
+            an undo, the number of these decisions that it has reversed.
         remains: After an erasure by values, where those values still occur.
         last_error: The last error of the operation itself.
         submitted_by: Who submitted it.
@@ -410,6 +421,9 @@ class PreviewSummary(TypedDict):
     prefetched: Annotated[
         int, "up to so many more jobs can change, because a hold takes them back from workers"
     ]
+    reselected: Annotated[
+        int | None, "already cancelled jobs that it selects too; null if not counted in time"
+    ]
     descendants: Annotated[
         int | None, "for an erasure or under a policy: other jobs that change with their workflows"
     ]
@@ -480,6 +494,8 @@ class BulkPreview(Preview):
         unchecked: The number of jobs left out because the filter can't evaluate their arguments.
         prefetched: How many more jobs can change at most. Workers have claimed them, and the hold
             takes back those that haven't started.
+        reselected: How many already cancelled jobs a cancellation selects too, so that earlier
+            undos skip them. For an undo, how many of these decisions it reverses.
         unmatched: For a list of values or IDs, the entries that select no job.
         consequences: The effects on jobs with ties (constraints such as a hold or a key).
         descendants: For an erasure, or under an approval policy: how many other jobs change with

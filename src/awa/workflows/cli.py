@@ -9,7 +9,7 @@ from awa.core.checks import PAGE_MAX_ROWS
 from awa.core.command import Command
 from awa.core.db.reading import omitting_large, snapshot
 from awa.core.query.advising import reruns
-from awa.core.query.redaction.masking import Mask
+from awa.core.query.redaction.masking import hidden_in_output
 from awa.core.states import state_in_words
 from awa.core.units.formatting import brief, quantity
 from awa.toolkit.cli.output import Column, Output, short_time
@@ -36,10 +36,10 @@ def show(
     ] = read.PAGE_STEPS,
     cursor: Annotated[str | None, typer.Option(help="Cursor for the earlier steps.")] = None,
 ) -> None:
-    """Show the latest steps of a workflow, and what it waits for. Secrets are hidden."""
+    """Show the latest steps of a workflow, and what it waits for."""
 
     async def work(session: Session) -> None:
-        mask = Mask.of(session.client.settings.masked_keys)
+        mask = hidden_in_output.get()
         async with session.connection() as conn, snapshot(conn), omitting_large(conn):
             workflow = await read.get(conn, job_id, limit=limit, cursor=cursor, mask=mask)
         if session.out.as_json:

@@ -20,8 +20,8 @@ EPILOG = (
     "$ awa bulk retry 'queue:email state:failed age:<1h'\n"
     "$ awa bulk undo OPERATION_ID\n"
     "To see the options of a command, run: awa help COMMAND\n"
-    "The database options and --json can be anywhere in the command. The URL also comes from "
-    'AWA_DATABASE_URL, DATABASE_URL or a context file (.awa/context.toml: database_url = "…").'
+    "The database options, --json and --reveal can be anywhere in the command. The URL also comes "
+    'from AWA_DATABASE_URL, DATABASE_URL or a context file (.awa/context.toml: database_url = "…").'
 )
 
 app = typer.Typer(
@@ -80,6 +80,10 @@ def _awa(
     as_json: Annotated[
         bool, typer.Option("--json", help="Print JSON lines instead of tables.")
     ] = False,
+    reveal: Annotated[
+        bool,
+        typer.Option("--reveal", help="Also print or export hidden values, such as passwords."),
+    ] = False,
     debug: Annotated[bool, typer.Option("--debug", help="Show tracebacks (AWA_DEBUG).")] = False,
     show_version: Annotated[
         bool,
@@ -87,7 +91,7 @@ def _awa(
     ] = False,
 ) -> None:
     # main() has already removed the global options. They are listed here for --help.
-    del database_url, database, embedded, as_json, debug, show_version
+    del database_url, database, embedded, as_json, reveal, debug, show_version
 
 
 @cache

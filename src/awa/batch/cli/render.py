@@ -13,6 +13,7 @@ from rich.text import Text
 from awa.batch import service, wording
 from awa.batch.cli import wait_reasons
 from awa.batch.cli.equivalent_command import bulk_words
+from awa.batch.erasing.remains import has_left_jobs
 from awa.batch.gates import approval, trial
 from awa.batch.operation import (
     FINAL_OPERATION_STATES,
@@ -409,14 +410,14 @@ class _Watched(Operation):
 
 
 class OperationFailed(AwaError):
-    """The watched operation failed."""
+    """The watched operation failed, or has left a part of its work undone."""
 
     code = "operation_failed"
 
 
 async def watch(session: Session, operation_id: UUID | str) -> None:
-    """Show the progress of an operation until it ends, then its result. Raises an error if it
-    or its trial has failed.
+    """Show the progress of an operation until it ends, then its result. The command fails
+    unless the work is done, but first finishes its output and its other operations.
     """
     again = f"awa bulk watch {operation_id}"
     session.if_interrupted = (
@@ -435,20 +436,38 @@ async def watch(session: Session, operation_id: UUID | str) -> None:
         )
         await show_remaining(session, row)
         await show_undo(session, row)
+    session.failure = session.failure or _failure(row)
+
+
+def _failure(row: Operation) -> OperationFailed | None:
+    """Return why an operation that no longer runs hasn't done its work, or None if it has."""
+    operation_id = row["id"]
+    details = f"awa bulk show {operation_id} shows how far it got."
+    errors = f"awa bulk items {operation_id} --outcome errored shows each job's error."
     if row["state"] == OperationState.PAUSED and row["trial"]:
-        stop = Command.of("bulk", "stop", short(row["id"]))
-        resume = Command.of("bulk", "resume", short(row["id"]))
-        raise OperationFailed(
+        stop = Command.of("bulk", "stop", short(operation_id))
+        resume = Command.of("bulk", "resume", short(operation_id))
+        return OperationFailed(
             f"the trial has paused the operation: {row['trial']['verdict']}",
             hint=f"to end it, run: {stop}\nTo change all other jobs, run: {resume}",
         )
     if row["state"] == OperationState.FAILED:
-        raise OperationFailed(
-            f"the operation failed: {row['last_error'] or 'no error was recorded'}",
-            hint=f"awa bulk items {operation_id} --outcome errored shows each job's error."
-            if row["errored"]
-            else f"awa bulk show {operation_id} shows how far it got.",
+        hint = errors if row["errored"] else details
+        if row.get("missing") and not stopped(row):
+            hint = f"to submit it there, run: {Command.of('bulk', 'submit-missing', operation_id)}"
+        return OperationFailed(
+            f"the operation failed: {row['last_error'] or 'no error was recorded'}", hint=hint
         )
+    if row["errored"]:
+        return OperationFailed(
+            f"the operation couldn't change {quantity(row['errored'])}", hint=errors
+        )
+    if has_left_jobs(row):
+        return OperationFailed(
+            "the erasure has left jobs that have its data, or may have it",
+            hint=f"awa bulk show {operation_id} shows what is left.",
+        )
+    return None
 
 
 async def _until_ended(session: Session, operation_id: UUID | str) -> _Watched:

@@ -126,8 +126,8 @@ class ReadingMethods(ClientBase):
         Returns:
             The operation. Check its `state`, because "failed" and "cancelled" raise no exception.
             `processed` counts the changed jobs, and `skipped` and `errored` count the jobs that it
-            couldn't change or didn't need to. In a fleet, also check `missing`, which lists the
-            databases that never received the operation.
+            couldn't change or didn't need to. In a fleet, it is "failed" while `missing` lists
+            databases that haven't received it.
 
         Raises:
             NotFound: If the operation doesn't exist.

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 
 from awa.batch.consequences.change import Change
-from awa.batch.counting import groups, moves, sample, times
+from awa.batch.counting import groups, moves, reselected, sample, times
 from awa.batch.counting.estimate import estimate
 from awa.batch.counting.tally import BREAKDOWN_MAX_VALUES, Tally
 from awa.batch.gates import approval, indirect_stops
@@ -69,6 +69,7 @@ async def count(
         first_jobs = await sample.read(conn, change, to_sample, has_skips=totals.count.skipped > 0)
         duration = await estimate(conn, subject.op_kind, totals.count.changing)
         reasons = await ineligible(totals.grouped.ineligible)
+        again = 0 if change.is_rule else await reselected.count(conn, change.spec, subject.filter)
 
     summary: Preview = {
         "op_kind": subject.op_kind,
@@ -81,6 +82,7 @@ async def count(
         "descendants": descendants,
         "unchecked": unchecked,
         "prefetched": 0,
+        "reselected": again,
         "sample": first_jobs,
         "breakdown": {
             dimension: dict(list(totals.grouped.by(dimension).items())[:BREAKDOWN_MAX_VALUES])

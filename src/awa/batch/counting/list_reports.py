@@ -15,7 +15,8 @@ from awa.core.formats.tables import CSV
 from awa.core.query.access import refuse_hidden_fields, shown_value
 from awa.core.query.advising import listed_jobs, near_matches, remarks
 from awa.core.query.filter import JobFilter
-from awa.core.query.redaction.masking import MASKED, hidden_from_filters
+from awa.core.query.redaction.hidden_paths import is_hidden_path
+from awa.core.query.redaction.masking import MASKED, hidden_in_lists
 from awa.core.query.sql import compile_filter
 
 REASONS: Final[dict[Literal["no_job", "not_eligible", "unchecked"], str]] = {
@@ -117,7 +118,7 @@ async def of_operation(conn: Connection, operation_id: UUID | str) -> Unmatched:
         )
     if row["path"] is not None:
         refuse_hidden_fields(JobFilter.model_construct(args_in={"path": row["path"]}))
-        if hidden_from_filters.get().may_hide(row["path"]):  # as in the operation's filter
+        if hidden_in_lists.get().may_hide(row["path"]):  # as in the operation's filter
             row |= {reason: [MASKED] * len(row[reason]) for reason in REASONS if reason in row}
     return remarks.added(
         _with_masked_values(row | {"unchecked": []}), [ERASED] if is_erased else []
@@ -125,11 +126,12 @@ async def of_operation(conn: Connection, operation_id: UUID | str) -> Unmatched:
 
 
 def _with_masked_values(report: Row) -> Unmatched:
-    shown: Row = {reason: list(map(shown_value, report[reason])) for reason in REASONS}
+    is_hidden = report["path"] and is_hidden_path(hidden_in_lists.get(), "arg", report["path"])
+    show = (lambda _: MASKED) if is_hidden else shown_value
+    shown: Row = {reason: list(map(show, report[reason])) for reason in REASONS}
     if "similar" in report:
         shown["similar"] = {
-            shown_value(value): list(map(shown_value, keys))
-            for value, keys in report["similar"].items()
+            show(value): list(map(show, keys)) for value, keys in report["similar"].items()
         }
     return cast("Unmatched", report | shown)
 

@@ -2,6 +2,7 @@
 
 from typing import Final, TypeAlias, TypedDict
 
+from awa.batch.kinds.erase import Erase
 from awa.batch.rows import Operation
 from awa.batch.selecting import unchecked
 from awa.core.units.formatting import quantity
@@ -51,6 +52,20 @@ def sentences(operation: Operation) -> list[str]:
                 f"{name}: {text}" if name else text for text in _of_erasure(part["remains"])
             ]
     return messages
+
+
+def has_left_jobs(operation: Operation) -> bool:
+    """Return whether an erasure has ended without some jobs that have its data, or may have it."""
+    if operation["op_kind"] != Erase.name:
+        return False
+    already_gone = operation["totals"].get("skipped", {}).get("not_found", 0)
+    return bool(
+        operation["state"] != "completed"
+        or operation["skipped"] > already_gone
+        or operation["arrived_later"]
+        or operation["unchecked"]
+        or {"job", COPY, "locked"}.intersection(operation["remains"] or ())
+    )
 
 
 def merged(parts: list[Remains]) -> Remains | None:

@@ -33,6 +33,7 @@ STATE_ORDER: Final = (
 _COUNTS: Final = (
     *("total_matched", "pending", "processed", "skipped", "errored", "totals"),
     *("confirmed", "arrived_later", "unchecked", "previewed", "left_before_scan", "remaining"),
+    *("still_running", "reselected"),
 )
 
 
@@ -68,7 +69,8 @@ def operation_of(
 ) -> Operation:
     """Return the whole operation. Each part has its row of awa.fleet_operations as `fleet`.
 
-    `names` are the databases of the fleet. An operation doesn't wait for one that was removed.
+    `names` are the databases of the fleet. An operation doesn't wait for one that was removed, or
+    for one that lacks its part. But it counts as failed until that part is submitted.
     """
     if not is_fleet(parts):
         (row,) = parts.values()
@@ -78,7 +80,8 @@ def operation_of(
     # These databases may be running their parts.
     unknown = (absent & unreachable.keys()) - _in_all(notes, "left_out")
     rows = list(parts.values())
-    operation = _combined(rows)
+    missing = sorted(absent - unknown)
+    operation = _combined(rows) | {"state": _state(rows, missing)}
     if unknown and operation["state"] in FINAL_OPERATION_STATES:
         operation["state"] = "cancelling" if operation["state"] == "cancelled" else "running"
     ended = operation["state"] in FINAL_OPERATION_STATES
@@ -94,6 +97,8 @@ def operation_of(
         points = [point for row in rows for point in row["chunk_times"]]
         operation["chunk_times"] = sorted(points, key=lambda point: point["at_s"])
     errors = [f"{name}: {row['last_error']}" for name, row in parts.items() if row["last_error"]]
+    if missing and operation["state"] == "failed":
+        errors.append(f"it wasn't submitted to {', '.join(missing)}")
     operation |= {
         "submitted_at": min(values(rows, "submitted_at")),
         "started_at": min(values(rows, "started_at"), default=None),
@@ -109,7 +114,7 @@ def operation_of(
         "max_jobs": (notes[0] if notes else operation)["max_jobs"],
         "databases": dict(parts),
         "unreachable": {name: error for name, error in unreachable.items() if name in absent},
-        "missing": sorted(absent - unknown),
+        "missing": missing,
     }
     return cast("Operation", operation)
 
@@ -144,7 +149,7 @@ def as_known(operation: Operation) -> MergedOperation:
     unknown = [name for name in away if name not in operation["missing"]]
     if not unknown:
         return cast("MergedOperation", dict(operation))
-    state = _combined(list(operation["databases"].values()))["state"]
+    state = _state(operation["databases"].values(), operation["missing"])
     return {**operation, "state": state, "unknown": unknown}
 
 
@@ -202,13 +207,21 @@ def _not_undone(parts: Mapping[str, Row], undo_id: object) -> set[str]:
         name
         for name, part in parts.items()
         if undo_id not in values(part["undos"], "id")
-        and part["processed"] > sum(values(part["undos"], "processed"))
+        and any(
+            part[count] > sum(values(part["undos"], count)) for count in ("processed", "reselected")
+        )
     }
 
 
 def _in_all(notes: list[Row], column: str) -> set[str]:
     """Return the names that all notes list. The lists only shrink, and a note may be outdated."""
     return set.intersection(*(set(note[column]) for note in notes)) if notes else set()
+
+
+def _state(parts: Iterable[Mapping[str, Any]], missing: list[str]) -> Any:
+    """Return the state of an operation with these parts."""
+    state = min((part["state"] for part in parts), key=STATE_ORDER.index)
+    return "failed" if missing and state == "completed" else state
 
 
 def _combined(rows: list[Row]) -> Row:

@@ -17,7 +17,7 @@ from awa.core.query.redaction.hidden_paths import (
 from awa.core.query.redaction.masking import (
     Mask,
     hidden_from_filters,
-    hidden_in_output,
+    hidden_in_lists,
     may_search_anywhere,
 )
 from awa.core.query.redaction.stored_filters import names_hidden_key
@@ -94,7 +94,7 @@ def refuse_hidden_fields(job_filter: JobFilter) -> None:
 
 def shown_value(value: str) -> str:
     """Return a value of a list as the caller may read it. Somebody else may have stored it."""
-    return value if may_search_anywhere.get() else hidden_in_output.get().text(value)
+    return hidden_in_lists.get().text(value)
 
 
 def _hidden_metadata_field(mask: Mask, job_filter: JobFilter) -> str | None:

@@ -7,9 +7,8 @@ import typer
 
 from awa.core.command import Command
 from awa.core.query.advising import remarks
-from awa.core.query.redaction.masking import Mask, hidden_in_output
+from awa.core.query.redaction.masking import NO_MASK, hidden_in_output
 from awa.core.query.rule_values import one_line
-from awa.core.settings import Settings
 from awa.core.units.formatting import counted, quantity, share
 from awa.jobs.causes import groups
 from awa.jobs.causes.groups import Groups
@@ -41,10 +40,10 @@ def count(
     from awa.jobs.causes import grouping_advice  # slow to import, and `awa why` doesn't need it
 
     job_filter = read_search(context, words)
-    groups.check_by(by, _mask())
+    groups.check_by(by, NO_MASK)  # a wrong name is reported without connecting
 
     async def work(session: Session) -> None:
-        mask = _mask()
+        mask = hidden_in_output.get()
         async with activity(session.out, "Counting jobs"):
             counts = await session.call(
                 groups.count_by, job_filter, by, mask=mask, limit=limit, exact=exact
@@ -61,12 +60,6 @@ def count(
             session.out.warn(warnings)
 
     run(context, work)
-
-
-def _mask() -> Mask:
-    """Return the mask of the database role, which is known once the session has begun."""
-    sees_all = not hidden_in_output.get().names
-    return Mask.of(Settings.from_env().masked_keys).for_reader(sees_all=sees_all)
 
 
 def _show_groups(out: Output, counts: Groups) -> None:
@@ -118,7 +111,8 @@ def why(
 
     async def work(session: Session) -> None:
         async with activity(session.out, "Comparing jobs"):
-            explanation = await session.call(explain, job_filter, mask=_mask(), period=period)
+            mask = hidden_in_output.get()
+            explanation = await session.call(explain, job_filter, mask=mask, period=period)
         warnings = job_filter.warnings()
         if not explanation["failures"]:
             warnings = await session.call(remarks.about, job_filter, without=session.errors)

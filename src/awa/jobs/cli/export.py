@@ -6,8 +6,9 @@ from typing import Annotated
 import typer
 
 from awa.core.formats.files import STDIN, written
-from awa.core.formats.tables import CSV
+from awa.core.formats.tables import CSV, NDJSON
 from awa.core.query.advising import remarks
+from awa.core.query.redaction.masking import NO_MASK, may_search_anywhere
 from awa.core.units.formatting import quantity
 from awa.jobs.export import Export, about_export, format_named
 from awa.toolkit.cli.activity import activity
@@ -42,7 +43,10 @@ def export(
     listed: ListFlags,
     unmatched: UnmatchedFile = None,
 ) -> None:
-    """Write the matching jobs, oldest first, with their arguments, options and keys."""
+    """Write the matching jobs, oldest first, with their arguments, options and keys.
+
+    JSON lines are whole, unless the database role is a viewer. CSV hides secrets without --reveal.
+    """
     if output.lower().endswith((".gz", ".xlsx", ".zip")):
         raise wrong("--output", f"{output} would be plain text", "use .ndjson or .csv, or a pipe")
     form = format_named(format_ or ("csv" if output.lower().endswith(".csv") else "ndjson"))
@@ -52,8 +56,10 @@ def export(
 
     async def work(session: Session) -> None:
         databases = session.databases
+        # JSON lines are the copy that gets imported.
+        mask = NO_MASK if form is NDJSON and may_search_anywhere.get() else None
         async with activity(session.out, "Searching jobs"):
-            jobs = await Export.begin(databases, job_filter, form)
+            jobs = await Export.begin(databases, job_filter, form, mask)
         if unmatched is not None:
             name = job_filter.args_in["path"] if job_filter.args_in else "job_id"
             with written(unmatched, "unmatched") as file:

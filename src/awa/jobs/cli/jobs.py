@@ -176,7 +176,7 @@ def list_jobs(
         typer.Option(metavar="ID", help="Only jobs with smaller ids (for the next page)."),
     ] = None,
 ) -> None:
-    """List jobs, newest first."""
+    """List jobs, newest first. Secrets are hidden without --reveal."""
     refuse_repeated(context, "--state", "--kind", "--queue", "--tag")
     options = {"state": state, "kind": kind, "queue": queue, "tag": tag}
     fields = {name: value for name, value in options.items() if value is not None}
@@ -276,7 +276,7 @@ async def show(
         bool, typer.Option("--stack", help="Show the current stack of a running job.")
     ] = False,
 ) -> None:
-    """Show a job with all details."""
+    """Show a job with all details. Secrets are hidden without --reveal."""
     async with (
         session.connection() as conn,
         omitting_large(conn, None if large_args else 1),

@@ -29,7 +29,7 @@ else:
 
 DEBUG_VARIABLE: Final = "AWA_DEBUG"
 
-_FLAGS: Final = ("--json", "--embedded", "--debug")
+_FLAGS: Final = ("--json", "--embedded", "--debug", "--reveal")
 _WITH_VALUE: Final = ("--database-url", "--database")
 # -oFILE is an option with its value.
 _NEGATED_TERM: Final = re.compile(r"-(?:operation|(?!o)[A-Za-z_]{2,}):")
@@ -46,6 +46,7 @@ class Options:
     embedded: bool = False
     as_json: bool = False
     debug: bool = False
+    reveal: bool = False
     arguments: tuple[str, ...] = ()
     """The rest of the command line."""
     database: str | None = None
@@ -82,6 +83,7 @@ def take_options(arguments: Sequence[str]) -> tuple[Options, list[str]]:
         embedded="--embedded" in values,
         as_json=as_json,
         debug="--debug" in values or bool(os.environ.get(DEBUG_VARIABLE)),
+        reveal="--reveal" in values,
     ), rest
 
 

@@ -39,7 +39,7 @@ from awa.core.fleet.config import from_context_file
 from awa.core.fleet.gather import Borrow, Databases, gather, only, unnamed
 from awa.core.fleet.nodes import locate
 from awa.core.query.redaction.marks import refuse_marks
-from awa.core.query.redaction.masking import Mask, masking
+from awa.core.query.redaction.masking import NO_MASK, Mask, masking, may_search_anywhere
 from awa.core.settings import Settings
 from awa.toolkit.cli.errors import Interrupted
 from awa.toolkit.cli.flags import with_parameters
@@ -76,6 +76,10 @@ class Session(Generic[C]):
     fleet_out: FleetOutput | None = None
     errors: dict[str, AwaError] = field(default_factory=dict)
     """The databases of the fleet in which the command has failed."""
+    failure: AwaError | None = None
+    """An error that is raised when the command has finished the rest of its work."""
+    reveals: bool = False
+    """Whether the command shows the values that the console hides."""
 
     @property
     def is_fleet(self) -> bool:
@@ -210,6 +214,7 @@ def _run(
         return
     clients = {name: _client(client_type, url) for name, url in urls.items()}
     session = Session(next(iter(clients.values())), Output(as_json=options.as_json))
+    session.reveals = options.reveal
     session.fleet = {name: client.connection for name, client in clients.items()}
 
     async def main() -> None:
@@ -223,6 +228,8 @@ def _run(
     except KeyboardInterrupt:
         raise Interrupted(session.out.label + session.if_interrupted) from None
     check_all_done(list(urls), session.errors)
+    if session.failure:
+        raise session.failure
 
 
 def _client(client_type: Callable[[str], C], url: str) -> C:
@@ -255,7 +262,7 @@ async def _in_holder(
     session.client = clients[name]
     async with session.connection() as conn:
         is_viewer = await _check_schema(conn)
-    with _as_role(is_viewer=is_viewer):
+    with _hiding(session, is_viewer=is_viewer):
         await work(session)
 
 
@@ -270,7 +277,8 @@ async def _checked(session: Session) -> AsyncIterator[list[str]]:
     session.fleet = {**databases, **down}
     session.errors = checked.errors
     session.fleet_out = FleetOutput(as_json=session.out.as_json)
-    with _as_role(is_viewer=any(checked.results.values())):  # also while the lists are written
+    # Also while the lists are written.
+    with _hiding(session, is_viewer=any(checked.results.values())):
         try:
             yield list(checked.results)
         finally:
@@ -308,22 +316,29 @@ def run_client(
     must_fit: bool = True,
     run_loop: Callable[[Coroutine[Any, Any, T]], T] = asyncio.run,
 ) -> T:
-    """Run a command with this client, and close it."""
+    """Run a command with this client, and close it.
+
+    Only a command that `must_fit` hides secrets. The others run workers or change the schema.
+    """
     session = Session(client, Output(as_json=options.as_json, database=options.member))
+    session.reveals = options.reveal
 
     async def main() -> T:
         async with client:
-            is_viewer = False
-            if must_fit:
-                async with client.connection() as conn:
-                    is_viewer = await _check_schema(conn)
-            with _as_role(is_viewer=is_viewer):
+            if not must_fit:
+                return await work(session)
+            async with client.connection() as conn:
+                is_viewer = await _check_schema(conn)
+            with _hiding(session, is_viewer=is_viewer):
                 return await work(session)
 
     try:
-        return run_loop(main())
+        result = run_loop(main())
     except KeyboardInterrupt:
         raise Interrupted(session.if_interrupted) from None
+    if session.failure:
+        raise session.failure
+    return result
 
 
 @contextmanager
@@ -333,8 +348,10 @@ def hiding_secrets() -> Iterator[None]:
         yield
 
 
-def _as_role(*, is_viewer: bool) -> AbstractContextManager[None]:
-    return hiding_secrets() if is_viewer else nullcontext()
+def _hiding(session: Session[Any], *, is_viewer: bool) -> AbstractContextManager[None]:
+    """Hide secrets as the console does. Other roles than viewers can still search for them."""
+    mask = NO_MASK if session.reveals else Mask.of(Settings.from_env().masked_keys)
+    return masking(mask, searchable=may_search_anywhere.get() and not is_viewer, hides_lists=True)
 
 
 async def _check_schema(conn: Connection) -> bool:

@@ -57,7 +57,11 @@ DEFAULT_MASKED_KEYS: Final = (
     "api_key",
     "access_key",
     "private_key",
+    "encryption_key",
+    "auth",
     "authorization",
+    "bearer",
+    "session_id",
     "credential",
     "cookie",
     "card",
@@ -404,22 +408,26 @@ NO_MASK: Final = Mask.of(OFF)
 # Filters are compiled and operations are read in many places, so the masks are not passed down.
 hidden_in_output: Final = ContextVar("awa_hidden_in_output", default=NO_MASK)
 hidden_from_filters: Final = ContextVar("awa_hidden_from_filters", default=NO_MASK)
+hidden_in_lists: Final = ContextVar("awa_hidden_in_lists", default=NO_MASK)
 may_search_anywhere: Final = ContextVar("awa_may_search_anywhere", default=True)
 
 
 @contextmanager
-def masking(mask: Mask, *, searchable: bool) -> Iterator[None]:
+def masking(mask: Mask, *, searchable: bool, hides_lists: bool = False) -> Iterator[None]:
     """Hide secrets in the filters of operations that the block reads.
 
     Unless they are `searchable`, filters that test them are refused. See `awa.core.query.access`.
+    Whoever may search also sees the unmatched values of lists, except with `hides_lists`.
     """
     output = hidden_in_output.set(mask)
+    lists = hidden_in_lists.set(mask if hides_lists or not searchable else NO_MASK)
     anywhere = may_search_anywhere.set(searchable)
     try:
         with hiding_from_filters(NO_MASK if searchable else mask):
             yield
     finally:
         may_search_anywhere.reset(anywhere)
+        hidden_in_lists.reset(lists)
         hidden_in_output.reset(output)
 
 

@@ -1,4 +1,4 @@
-"""Find the secrets inside of URLs: the password before the host, and parameters by their names."""
+"""Find the secrets inside of URLs: the password, the signature, and parameters by their names."""
 
 import re
 from collections.abc import Callable, Iterator
@@ -10,6 +10,8 @@ _PASSWORD: Final = re.compile(
 )
 _AFTER_SCHEME: Final = re.compile(r"""://[^\s"]+""")
 _PARAMETER: Final = re.compile(r"""(?<=[?&;#])([\w.-]{1,100})=([^&;#\\'<>]+)""")
+# The signature of a presigned URL grants access. Outside of URLs, these names are ordinary.
+_SIGNATURE: Final = re.compile(r"sig|(.*[-_])?signature", re.IGNORECASE)
 _OPEN_USER: Final = re.compile(r"(?<=://)[^\s/]*:[^\s/]*$")
 
 
@@ -20,7 +22,11 @@ def secret_spans(text: str, hides: Callable[[str], bool]) -> Iterator[tuple[int,
     spans = [password.span(1) for password in _PASSWORD.finditer(text)]
     for url in _AFTER_SCHEME.finditer(text):
         parameters = _PARAMETER.finditer(text, *url.span())
-        spans += [parameter.span(2) for parameter in parameters if hides(parameter[1])]
+        spans += [
+            parameter.span(2)
+            for parameter in parameters
+            if hides(parameter[1]) or _SIGNATURE.fullmatch(parameter[1])
+        ]
     reached = 0
     for start, end in sorted(spans):
         if end > reached:
