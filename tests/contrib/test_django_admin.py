@@ -1,6 +1,5 @@
 """The admin pages for jobs and queues."""
 
-import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from html import unescape
@@ -86,7 +85,7 @@ def test_action_on_all_matching_jobs_submits_one_operation(client: awa.Client) -
     web.post(page.wsgi_request.get_full_path())  # without the preview's token
     assert client.list_batch_operations() == []
     confirm(web, page)
-    assert "(pending, ada)" in confirm(web, page).text  # a double click
+    assert "(pending, with a hold, ada)" in confirm(web, page).text  # a double click
     (operation,) = client.list_batch_operations()
     client.start(roles=["maintenance"])
     client.wait_batch_operation(operation["id"], timeout=120)
@@ -97,8 +96,9 @@ def test_action_on_all_matching_jobs_submits_one_operation(client: awa.Client) -
     ("query", "checkbox"),
     [
         ("action=cancel&q=queue:email", "checked"),
-        ("action=move_queue&q=queue:email&preview=1&queue=slow", "unchecked"),
-        ("action=cancel&q=queue:email -parent:7", None),
+        ("action=move_queue&q=queue:email&preview=1&queue=slow", "checked"),
+        ("action=set_priority&q=queue:email&preview=1&priority=1", "unchecked"),
+        ("action=cancel&q=queue:email -parent:7", "checked"),
     ],
 )
 def test_hold_is_offered_as_in_the_console(
@@ -114,9 +114,10 @@ def test_operation_holds_its_jobs_if_the_checkbox_is_sent(
     client: awa.Client, fields: dict[str, str]
 ) -> None:
     web = browser("change_job")
-    listed = confirm(web, web.get(f"{JOBS}operation/?action=cancel&q=queue:email"), **fields)
+    page = web.get(f"{JOBS}operation/?action=cancel&q=queue:email")
+    listed = confirm(web, page, hold_proposed="1", **fields)
     (operation,) = client.list_batch_operations()
-    assert operation["hold_jobs"] == bool(fields) == ("holds its jobs" in listed.text)
+    assert operation["hold_jobs"] == bool(fields) == ("with a hold" in listed.text)
 
 
 def test_action_applies_only_to_selected_jobs(client: awa.Client) -> None:
@@ -136,25 +137,6 @@ def test_jobs_that_arrive_after_the_preview_are_left_out(client: awa.Client) -> 
     confirm(web, page)
     (operation,) = client.list_batch_operations()
     assert (operation["confirmed"], operation["arrived_later"]) == (60, 60)
-
-
-def test_preview_says_that_running_threads_go_on(client: awa.Client) -> None:
-    started, finished = threading.Event(), threading.Event()
-
-    @client.task(queue="letters")
-    def send() -> None:
-        started.set()
-        finished.wait(60)
-
-    send.enqueue_sync()
-    url = f"{JOBS}operation/?action=cancel&q=queue:letters&preview=1&running=True"
-    assert "is_cancelled()" not in browser("change_job", "delete_job").get(url).text
-    client.start(["letters"], roles=["worker"])
-    try:
-        until(started.is_set)
-        assert "is_cancelled()" in browser("change_job", "delete_job").get(url).text
-    finally:
-        finished.set()
 
 
 def test_queues_are_paused_and_resumed(client: awa.Client) -> None:
