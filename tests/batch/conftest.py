@@ -1,6 +1,7 @@
 """Fixtures for tests of operations."""
 
 import asyncio
+from contextlib import nullcontext
 
 import pytest
 from psycopg import AsyncConnection
@@ -37,6 +38,8 @@ def failed(awa, database_url):
 def answering(monkeypatch):
     """Pretend to be a terminal that gives these answers."""
     made = output.Output.__init__
+    # Only the main thread can handle Ctrl-C during a question.
+    monkeypatch.setattr(output, "_interruptible", nullcontext)
 
     def give(*answers):
         left = list(answers)

@@ -107,7 +107,7 @@ async def test_approvals_count_the_descendants_of_workflows(conn, runner, databa
         await client.set_approval_policy(more_than=10)
         await fulfil.enqueue()
         where = {"kind": "fulfil"}
-        early = await client.submit_batch_operation("cancel", {}, where)
+        early = await client.submit_batch_operation("cancel", {}, where, hold_jobs=False)
         assert early["approval"]["state"] == "not_needed"
         await client.start(["default"], roles={"worker"})
         async with asyncio.timeout(30):

@@ -4,7 +4,6 @@ import pytest
 from psycopg.errors import InvalidParameterValue
 from psycopg.types.json import Jsonb
 
-from awa.batch import holds
 from awa.batch.previewing.preview import preview
 from awa.batch.selecting.footprint import Footprint
 from awa.batch.selecting.plan import ParsedOperation
@@ -74,8 +73,10 @@ async def test_operation_holds_and_changes_only_its_jobs(client, world, runner, 
     assert await rules.take_ids(world) == acme
     await run_to_end(runner)
     assert await ids_of(client, "state:cancelled") == others
-    too_many = where(f"-{prefix}tenant={','.join(map(str, range(101)))}")
-    assert not await holds.is_possible(world.conn, too_many)
+    await add(tenant="globex")
+    too_many = where(f"-{prefix}tenant={','.join(map(str, range(101)))}")  # for a rule
+    await client.bulk.cancel(too_many)
+    assert await rules.take_ids(world) == []
 
 
 @pytest.mark.parametrize("sign", ["", "-"])

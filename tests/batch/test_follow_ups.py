@@ -202,10 +202,11 @@ async def test_button_makes_the_same_change_to_the_taken_jobs(conn, runner, cons
     assert await value(conn, f"{changed} WHERE operation_id = ({last.format('id')})") == meant
 
 
-async def test_report_of_a_fleet_adds_up_the_taken_jobs(two, printed, follow):
+async def test_report_of_a_fleet_adds_up_the_taken_jobs(two, printed, follow, answering):
     meant = [two.enqueue("eu"), two.enqueue("us")]
     await printed("bulk move queue:email --to slow --operation-priority 1 --yes")
-    await printed("bulk cancel queue:email --operation-priority 4 --yes")
+    answering("2", "y")  # let the move take the jobs
+    await printed("bulk cancel queue:email --operation-priority 4")
     await follow.finish_operations()
     two.enqueue("us")
     cancel = (await printed("bulk list")).split("cancel")[0].split()[-1]

@@ -82,7 +82,7 @@ async def test_held_cancellation_waits_for_a_retry_that_it_excludes(conn, runner
 
 @pytest.mark.parametrize("state", ["pending", "running"])
 async def test_held_cancellation_keeps_its_jobs_from_a_retry(conn, runner, retry_elsewhere, state):
-    cancel = await confirmed(conn, "cancel", QUEUE, {}, hold_jobs=True)
+    cancel = await confirmed(conn, "cancel", QUEUE, {}, priority=1)
     await delayed(conn, runner, cancel, state)
     assert (await finish(conn, runner, retry_elsewhere))["processed"] == 0
     assert (await finish(conn, runner, cancel))["processed"] == 3

@@ -71,16 +71,16 @@ async def test_edit_of_a_hidden_value_causes_no_refusal(conn, as_role):
 
 
 @HIDDEN
-async def test_operator_can_pause_hold_and_cancel_beside_it(conn, as_role, search):
+async def test_pause_hold_and_cancellation_name_it_without_its_search(conn, as_role, search):
     await add_jobs(conn, 1, queue="mail")
     move = await submit(conn, "move_queue", search, {"queue": "slow"})
     api = as_role("operator")
     request = {"filter": {"queue": "mail"}, "spec": {}}
-    for response in [
-        await api.post("/api/queues/mail/pause"),
-        await api.post("/api/rules", json=request | {"action": "hold"}),
-        await api.post("/api/batch-ops", json=request | {"op_kind": "cancel"}),
+    for status, response in [
+        (200, await api.post("/api/queues/mail/pause")),
+        (201, await api.post("/api/rules", json=request | {"action": "hold"})),
+        (409, await api.post("/api/batch-ops", json=request | {"op_kind": "cancel"})),
     ]:
-        assert response.is_success, response.text
+        assert response.status_code == status, response.text
         assert move["id"].hex[:8] in response.text
         assert SECRET not in response.text

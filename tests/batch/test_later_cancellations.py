@@ -271,7 +271,7 @@ async def test_retry_in_a_row_rescues_jobs_from_a_cancellation(
     conn, runner, shop, *, cancel_by, spec, search
 ):
     retry = await stalled(conn, runner, "retry", {"ids": shop.honest}, spec)
-    await cancel_by(conn, "cancel", search, {})
+    await cancel_by(conn, "cancel", search, {}, follows=[retry["id"]], hold_jobs=False)
     await run_to_end(runner)
     await finish(conn, runner, retry)
     assert await shop.run_all() == shop.honest
@@ -280,11 +280,9 @@ async def test_retry_in_a_row_rescues_jobs_from_a_cancellation(
 @pytest.mark.parametrize(("spec", "search"), RESCUES)
 async def test_retry_rescues_no_job_that_a_cancellation_holds(conn, runner, shop, spec, search):
     retry = await stalled(conn, runner, "retry", WORK, spec, state="running")
-    warnings = (await preview(conn, "cancel", search, {}))["warnings"]
-    assert any(
-        "hold the jobs" in text and f"pause {retry['id'].hex[:8]}" in text for text in warnings
-    )
-    cancel = await confirmed(conn, "cancel", search, {}, hold_jobs=True)
+    with pytest.raises(awa.Conflict):
+        await confirmed(conn, "cancel", search, {})
+    cancel = await confirmed(conn, "cancel", search, {}, priority=1)
     assert await awaited_by(conn, runner, cancel) is None
     await finish(conn, runner, retry)
     assert await shop.run_all() == []

@@ -75,7 +75,8 @@ async def test_move_keeps_exactly_the_values_of_later_decisions(
 async def test_move_keeps_the_queue_of_a_later_rule(conn, runner):
     await add_jobs(conn, 1, tags=["vip"])
     await add_jobs(conn, 1)
-    earlier = await stalled(conn, runner, "move_queue", WORK, SLOW, state="running")
+    move = "move_queue", WORK, SLOW
+    earlier = await stalled(conn, runner, *move, state="running", hold_jobs=False)
     world = await World.on(conn)
     await rules.create(world, "move_queue", URGENT, tag="vip")
     await rules.serve(world)

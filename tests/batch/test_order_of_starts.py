@@ -55,7 +55,8 @@ async def test_stop_waits_for_a_change_of_its_selection(conn, runner, case, stat
     change, stop, result = case
     await add_jobs(conn, 3)
     earlier = await stalled(conn, runner, *change, state=state)
-    assert await awaited_by(conn, runner, await submit(conn, *stop, {})) == str(earlier["id"])
+    later = await submit(conn, *stop, {}, follows=[earlier["id"]])
+    assert await awaited_by(conn, runner, later) == str(earlier["id"])
     await finish(conn, runner, earlier)
     assert await jobs_by(conn, "state") == result
 
@@ -82,8 +83,8 @@ async def test_stop_waits_for_a_rescue_whose_jobs_are_still_being_tagged(conn, r
 @pytest.mark.parametrize("holds", [False, True])
 async def test_waiting_stop_says_that_its_jobs_can_start(conn, runner, caplog, holds):
     await add_jobs(conn, 3)
-    await stalled(conn, runner, *MOVE)
-    later = await submit(conn, "cancel", QUEUE, {}, hold_jobs=holds)
+    move = await stalled(conn, runner, *MOVE)
+    later = await submit(conn, "cancel", QUEUE, {}, hold_jobs=holds, follows=[move["id"]])
     await run_to_end(runner)
     for text in ((await now(conn, later))["waits_for"].get("warning", ""), caplog.text):
         assert ("hold_jobs" in text) is not holds
@@ -143,7 +144,7 @@ async def test_edit_waits_only_while_it_can_release_jobs(conn, runner, is_held):
             "INSERT INTO awa.rules (id, action, spec, filter, created_by) VALUES"
             """ (gen_random_uuid(), 'hold', '{}', '{"args_contains": {"v": "wrong"}}', 'ada')"""
         )
-    await stalled(conn, runner, *CANCEL_BAD, state="running")
+    await stalled(conn, runner, *CANCEL_BAD, state="running", hold_jobs=False)
     assert bool(await awaited_by(conn, runner, await submit(conn, *EDIT))) is is_held
 
 

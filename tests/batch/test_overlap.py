@@ -57,7 +57,7 @@ async def test_opposite_moves_of_the_same_jobs_change_and_run_each_job_once(
     later = await add_scheduled(conn, 100, queue="a")
     settings = Settings(batch_concurrency=4)
     submitted = [
-        (await submit(conn, kind, where, spec))["id"]
+        (await submit(conn, kind, where, spec, hold_jobs=False))["id"]
         for kind, where, spec in [
             ("move_queue", {"queue": "a"}, {"queue": "b"}),
             ("move_queue", {"queue": "b"}, {"queue": "a"}),

@@ -2,7 +2,6 @@
 
 import asyncio
 import shlex
-from contextlib import nullcontext
 from datetime import UTC, datetime
 
 import pytest
@@ -26,12 +25,6 @@ def no_waiting_for_workers(monkeypatch):
         return []
 
     monkeypatch.setattr("awa.batch.submitting.submit.confirm_rule", confirmed)
-
-
-@pytest.fixture(autouse=True)
-def questions_in_threads(monkeypatch):
-    """Only the main thread can handle Ctrl-C during a question."""
-    monkeypatch.setattr("awa.toolkit.cli.output._interruptible", nullcontext)
 
 
 @pytest.fixture

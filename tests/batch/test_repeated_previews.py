@@ -115,7 +115,7 @@ async def test_options_are_compared_by_their_meaning(client):
     preview = await preview_move(client)
     first = await submitted(client, preview, not_before=LATER, trial={})
     same_time = LATER.astimezone(timezone(timedelta(hours=2)))
-    defaults = {"priority": 2, "hold_jobs": False, "idempotency_key": None, "trial": {"jobs": 50}}
+    defaults = {"priority": 2, "hold_jobs": None, "idempotency_key": None, "trial": {"jobs": 50}}
     assert await submitted(client, preview, not_before=same_time, **defaults) == first
 
 

@@ -145,7 +145,7 @@ async def test_operation_whose_jobs_all_started_first_is_no_success(
     conn, runner, world, printed, console, *, state
 ):
     await add_jobs(conn, 3)
-    operation = await confirmed(conn, *CANCEL)
+    operation = await confirmed(conn, *CANCEL, hold_jobs=False)
     while (await now(conn, operation))["state"] != state:
         assert await runner.step()
     await world.finish(await world.claim(3))

@@ -57,7 +57,8 @@ async def test_line_waits_for_a_paused_removal_until_that_is_cancelled(world, ru
 
 async def test_removal_does_not_hold_up_a_key_without_order(world, runner):
     ids = await world.enqueue_keyed(MANY_JOBS)
-    await first_chunk(world, runner, await submit(world.conn, "cancel", {"ids": ids}, {}))
+    operation = await submit(world.conn, "cancel", {"ids": ids}, {}, hold_jobs=False)
+    await first_chunk(world, runner, operation)
     assert len(await world.claim_ids()) == 1
 
 

@@ -3,7 +3,6 @@
 import asyncio
 import json
 import shlex
-from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -40,12 +39,6 @@ CHANGES = {
     "undo": (MOVE, {"queue": "slow"}),
 }
 EACH_CHANGE = pytest.mark.parametrize("change", CHANGES)
-
-
-@pytest.fixture(autouse=True)
-def questions_in_threads(monkeypatch):
-    """Only the main thread can handle Ctrl-C during a question."""
-    monkeypatch.setattr("awa.toolkit.cli.output._interruptible", nullcontext)
 
 
 @pytest.fixture

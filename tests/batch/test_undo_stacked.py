@@ -78,7 +78,7 @@ async def test_undo_of_a_later_operation_does_not_hide_other_changes(
             await world.move([ran.job_id + 1], "esc")
 
     await interfere("before the scan")
-    later = await submit(conn, "cancel", WORK, {})
+    later = await submit(conn, "cancel", WORK, {}, hold_jobs=False)
     while later["state"] != "running":
         assert await runner.step()
         later = await check_sums(conn, later["id"])

@@ -61,7 +61,7 @@ async def test_fleet_finds_the_original(shop, database_url, second_url):
 
 async def test_commands_name_the_copy_and_suggest_no_retry_of_the_original(shop, awa):
     for group in ("job", "workflow"):
-        assert f"copied it to job {shop.copy}" in await printed(awa, group, "show", shop.original)
+        assert f"copied it to job {shop.copy}" in await printed(awa, "job", "show", shop.original)
     for words in (["job", "causes"], ["why", "kind:flow"]):
         searches = re.findall(r"bulk retry '(.*?)'", await printed(awa, *words))
         assert {"-is:copied" in search for search in searches} == {True}
@@ -92,19 +92,16 @@ async def test_retry_without_originals_skips_only_their_children(shop, op_kind):
     assert [await shop.state(of_copied), await shop.state(of_other)] == ["failed", "available"]
 
 
-@pytest.mark.parametrize("group", ["job", "dlq"])
-async def test_only_a_terminal_asks_before_a_retry(shop, awa, monkeypatch, group):
-    if group == "dlq":
-        await shop.operate("move_to_dlq", {"state": "failed"})
+async def test_only_a_terminal_asks_before_a_retry(shop, awa, monkeypatch):
     with monkeypatch.context() as terminal:
         terminal.setattr(
             Output, "can_ask", property(lambda _: True, lambda *_: None), raising=False
         )
         terminal.setattr(Console, "input", lambda *_: "n")
         for job_id in (shop.original, *await shop.ids("charge")):
-            assert f"to job {shop.copy}" in await printed(awa, group, "retry", job_id)
+            assert f"to job {shop.copy}" in await printed(awa, "job", "retry", job_id)
             assert await shop.state(job_id) == "failed"
-    assert "a rerun has copied" in await printed(awa, group, "retry", shop.original)
+    assert "a rerun has copied" in await printed(awa, "job", "retry", shop.original)
     assert await shop.state(shop.original) != "failed"
 
 

@@ -61,6 +61,7 @@ async def test_submit_and_get_return_the_same_document(api: httpx.AsyncClient) -
     response = await api.get(f"/api/batch-ops/{operation['id']}")
     assert response.status_code == 200
     assert "escalations" in operation.pop("warnings")[0]
+    assert operation.pop("unconfirmed") == []
     assert response.json() == operation
 
 

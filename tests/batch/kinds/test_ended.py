@@ -131,7 +131,7 @@ async def test_jobs_that_changed_after_the_scan_are_skipped(
         assert await runner.step()
     await engine.retry_jobs(conn, [retried])
     changes = "{}" if of_letters else '{"dlq": {"reason": "manual"}}'
-    switch = "SELECT awa.change_jobs(%s::bigint[], NULL, NULL, NULL, ARRAY[%s::jsonb])"
+    switch = "SELECT awa.restore_jobs(%s::bigint[], NULL, NULL, NULL, ARRAY[%s::jsonb])"
     await conn.execute(switch, [[switched], changes])
     await run_to_end(runner)
     assert (await check_sums(conn, operation["id"]))["totals"] == {

@@ -27,9 +27,17 @@ class TurnUndecided(Conflict):
 
 
 def has_two_readings(own: Footprint, priority: int, other: OtherOperation) -> bool:
-    """Return whether a cancellation could go first or wait, and its priority hasn't chosen."""
-    has_chosen = priority == PRIORITY_FIRST < other.operation.priority
-    return other.is_under_way and own.must_follow(other.footprint) and not has_chosen
+    """Return whether a cancellation could go first or wait.
+
+    The first priority chooses to go first, and a search that excludes the other's jobs to wait.
+    """
+    goes_first = priority == PRIORITY_FIRST < other.operation.priority
+    waits = any(
+        str(other.operation.id).startswith(exclusion["operation_id"])
+        for exclusion in own.conditions.get("exclude", ())
+        if "operation_id" in exclusion
+    )
+    return other.is_under_way and own.must_follow(other.footprint) and not (goes_first or waits)
 
 
 async def refuse(

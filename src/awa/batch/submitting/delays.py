@@ -68,7 +68,8 @@ async def _delays(conn: Connection, operation: Operation) -> _Delays:
     kinds = _named_kinds(operation) if any(queues) else []
     of_queues = await about_queues(conn, queues, kinds)
     of_operations = []
-    if operation["hold_jobs"] or operation["op_kind"] == Cancel.name:
+    holds_by_search = operation["hold_jobs"] and operation["undo_of"] is None
+    if holds_by_search or operation["op_kind"] == Cancel.name:
         of_operations = await taken_jobs.from_operation(conn, operation["id"])
     return _Delays(of_queues, of_operations, has_leader=await runtimes.leader(conn) is not None)
 
