@@ -265,7 +265,7 @@ async def test_slow_comparison_still_names_the_operation(conn, client, taking, m
     monkeypatch.setattr(shared_jobs.SharedJobs, "are_taken_by", too_slow)
     assert naming(move, await client.pause_queue("default"))
     (warning,) = naming(move, await preview(conn, "cancel", search, {}))
-    assert code_of(warning) is Code.TURN_TO_CHOOSE
+    assert code_of(warning) is Code.JOBS_TAKEN
 
 
 async def test_rivals_are_data_that_a_preview_has_only_on_request(conn, taking):

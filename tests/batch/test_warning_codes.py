@@ -13,9 +13,10 @@ from awa.batch.previewing.preview import preview
 from awa.batch.undoing.undo import preview_undo
 from awa.core.command import Command
 from awa.core.query.advising import remarks
-from awa.core.warning_codes import Code, Coded, Mention, code_of
+from awa.core.warning_codes import Code, Coded, Mention, code_of, having
 from tests.batch.kinds.states import fail
-from tests.batch.kit import WORK, add_jobs, operate
+from tests.batch.kit import WORK, add_jobs, add_scheduled, operate
+from tests.workflows.shop import open_shop
 
 SLOW = {"queue": "slow"}
 BY_ARGUMENT = {"kind": "work", "args_contains": {}}
@@ -83,6 +84,24 @@ async def test_every_interface_puts_the_lifted_pause_first(conn, client, api, co
     ):
         places = [text.index(part) for part in ("paused queue", "has the kind", "does not exist")]
         assert places == sorted(places)
+
+
+async def test_findings_leave_out_the_jobs_that_are_skipped(conn, runner):
+    await add_scheduled(conn, 2)
+    await conn.execute("""UPDATE awa.deferred_jobs SET metadata =
+        jsonb_build_object('_awa_cron', jsonb_build_object('name', 'a', 'tick', now()))""")
+    await operate(conn, runner, "cancel", {}, WORK)
+    for search, warns in ((WORK, False), (WORK | {"state": "cancelled"}, True)):
+        seen = await preview(conn, "retry", search, {})
+        assert bool(having(seen["warnings"], Code.SEVERAL_TICKS)) is warns
+
+
+async def test_erasure_warns_first_about_the_descendants(database_url, conn):
+    async with open_shop(database_url, conn) as shop:
+        job = await shop.started(shop.season, 3)
+        first, *_, last = (await preview(conn, "erase", {"ids": [job]}, {}))["warnings"]
+    assert (first.code, last.code) == (Code.RELATIVES, Code.EFFECT_OF_KIND)
+    assert f"erases {first.jobs} descendants" in first
 
 
 async def test_fleet_limits_a_command_to_the_database_of_its_warning(two):

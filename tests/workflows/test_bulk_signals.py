@@ -57,7 +57,7 @@ async def test_running_and_early_workflows_get_the_signal_and_plain_jobs_do_not(
     assert len(await world.claim(2)) == 2
     seen = await preview(shop.conn, "signal", ASKING, {"name": "approved"})
     assert (seen["total_matched"], seen["skipped"]) == (4, 2)
-    assert "2 workflows not waiting" in seen["warnings"][-1]
+    assert "2 workflows not waiting" in seen["warnings"][-2]
     done = await shop.operate("signal", ASKING, name="approved", payload=False)
     assert done["totals"] == {"processed": {"changed": 2}, "skipped": {"not_a_workflow": 2}}
     sent = [{"id": job, "payload": False, "sent_by": "operator"} for job in (early, running)]

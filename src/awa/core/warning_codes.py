@@ -29,7 +29,6 @@ class Code(IntEnum):
     OVERLAP = auto()
 
     # It misses jobs.
-    TURN_TO_CHOOSE = auto()
     JOBS_TAKEN = auto()
     UNLISTED_DATABASE = auto()
     SEARCH = auto()

@@ -65,10 +65,10 @@ def test_every_key_that_awa_writes_is_a_tie_or_harmless():
     assert written == {key for tie in TIES.values() for key in tie.keys} | HARMLESS_KEYS.keys()
 
 
-def test_skips_that_chunks_enforce_are_cheap_and_read_only_the_job():
+def test_skips_that_chunks_enforce_without_a_hint_read_only_the_job():
     for applied in cases_of(~Effect.NONE):
-        if applied.is_enforced:
-            assert (applied.hint, re.search(r"\b[nk]\.", applied.when)) == (None, None)
+        if applied.is_in_skip_reason:
+            assert re.search(r"\b[nk]\.", applied.when) is None
 
 
 @pytest.mark.parametrize("op_kind", [name for name in KINDS if name != "signal"])  # it skips them
@@ -76,13 +76,6 @@ async def test_preview_of_jobs_without_ties_counts_no_case(conn, op_kind, monkey
     await add_jobs(conn, 2, args={"product": 1})
     monkeypatch.setattr(count, "_read", None)
     assert said(await preview(conn, op_kind, WORK, KINDS[op_kind].example())) == []
-
-
-async def test_preview_of_plain_cancelled_jobs_reads_them_for_no_case(conn, runner, monkeypatch):
-    await add_jobs(conn, 2)
-    await operate(conn, runner, "cancel", {}, WORK)
-    monkeypatch.setattr(count, "_read", None)
-    assert said(await preview(conn, "retry", WORK, {})) == [("cancelled", 2, None)]
 
 
 async def test_retry_skips_duplicates_unless_they_are_selected(conn, runner):
@@ -123,14 +116,14 @@ async def test_duplicate_is_shown_with_the_job_that_is_kept(conn):
     assert (job["id"], job["kept"]["id"], job["kept"]["args"]) == (duplicate, kept, job["args"])
 
 
-async def test_move_warns_only_about_the_jobs_that_leave_their_hold(world):
+async def test_move_skips_only_the_jobs_that_leave_their_hold(world):
     await add_jobs(world.conn, 2, queue="a")
     await add_scheduled(world.conn, 1, queue="a")
     await add_jobs(world.conn, 4, queue="a", tags=["stays"])
     await rules.create(world, "hold", queue="a")
     await rules.create(world, "hold", tag="stays")
     assert said(await preview(world.conn, "move_queue", WORK, {"queue": "b"})) == [
-        ("held", 3, None)
+        ("held", 3, "held")
     ]
     assert said(await preview(world.conn, "set_priority", WORK, {"priority": 1})) == []
 
@@ -174,9 +167,9 @@ async def test_fleet_adds_up_the_jobs_of_a_warning(two):
             await fleet.insert_many([{}] * jobs, kind="work", queue="a", database=name)
         await fleet.create_rule("hold", {}, {"queue": "a"})
         seen = await fleet.preview_batch_operation("move_queue", {"queue": "b"}, WORK)
-    assert said(seen) == [("held", 3, None)]
-    assert sum("releases" in text for text in seen["warnings"]) == 1
-    assert said(seen["databases"]["us"]) == [("held", 2, None)]
+    assert said(seen) == [("held", 3, "held")]
+    assert sum("release" in text for text in seen["warnings"]) == 1
+    assert said(seen["databases"]["us"]) == [("held", 2, "held")]
 
 
 @pytest.mark.parametrize(

@@ -48,7 +48,7 @@ def _consequence(change: Change, counted: Counted) -> Consequence:
         "skip_reason": case.skips,
         "text": text(counted),
         "without": _without(change, counted.applied) if can_leave_out else None,
-        "only": f"is:{tie}" if has_search and counted.applied.is_enforced else None,
+        "only": (case.only or f"is:{tie}") if has_search and counted.applied.is_enforced else None,
         "needs_consent": case.needs_consent and can_leave_out,
     }
 

@@ -79,7 +79,7 @@ class Overlap:
         if self.rival is None:
             return self.about_uncovered_jobs()
         text = f"Some of these jobs are being taken out of the search by {self.other.name}."
-        return self.other.warning(Code.TURN_TO_CHOOSE, text)
+        return self.other.warning(Code.JOBS_TAKEN, text)
 
     def about_uncovered_jobs(self) -> str:
         """Return that warning for a change that doesn't go first, and has no turn to choose."""

@@ -10,7 +10,7 @@ from awa.batch.selecting.candidates import matching
 from awa.core.db.run import Connection
 from awa.core.query.filter import JobFilter
 from awa.core.units.formatting import quantity
-from awa.core.warning_codes import Code, Coded
+from awa.core.warning_codes import Code
 
 _FIELDS_OF_THE_END: Final = frozenset({"state", "states", "finalized_at_gte", "finalized_at_lt"})
 
@@ -31,6 +31,6 @@ async def warnings(conn: Connection, spec: Kind, job_filter: JobFilter, max_ms: 
     text = (
         f"This leaves out {quantity(total, 'open workflow')} that already reached the step "
         f"{spec.from_step}. An open workflow continues with the recorded result, and can be rerun "
-        f"only after it has ended. {named_jobs.how_to_list([row['id'] for row in rows], total)}"
+        "only after it has ended."
     )
-    return [Coded(Code.NEAR_MISSES, text, jobs=total)]
+    return [named_jobs.warning(Code.NEAR_MISSES, text, [row["id"] for row in rows], total)]

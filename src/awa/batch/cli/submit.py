@@ -42,9 +42,8 @@ from awa.toolkit.cli.flags import with_flags
 from awa.toolkit.cli.lists import ListFlags, UnmatchedFile, list_read, selection_again, with_list
 from awa.toolkit.cli.options import options_of, refuse_repeated
 from awa.toolkit.cli.output import Output, short_time
-from awa.toolkit.cli.search import read_search
 from awa.toolkit.cli.session import Session, run
-from awa.toolkit.cli.values import checked_object, wrong
+from awa.toolkit.cli.values import checked_object
 
 T = TypeVar("T")
 
@@ -398,15 +397,6 @@ def show_preview(
 
 def arguments(operation: ParsedOperation) -> tuple[str, JobFilter, dict[str, Any]]:
     return operation.spec.name, operation.filter, operation.spec.to_json()
-
-
-def read_filter(context: typer.Context, words: list[str] | None, text: str | None) -> JobFilter:
-    """Return the filter of a search, or of `--filter`."""
-    if text is None:
-        return read_search(context, words)
-    if words:
-        raise wrong("--filter", "--filter can't be combined with a search")
-    return checked_object(text, "--filter", JobFilter.model_fields, JobFilter.parse)
 
 
 def _parse(

@@ -199,8 +199,6 @@ class Kind(BaseModel):
     """What a preview says about the relatives of selected workflows."""
     undo_relatives: ClassVar[Sentences] = {}
     """The same for the preview of an undo, by the counts of `advice/undone_relatives`."""
-    fleet_warning: ClassVar[str | None] = None
-    """What a preview says if it covers several databases."""
 
     def for_filter(self, job_filter: JobFilter) -> Self:
         """Return the spec for an operation with this filter. Few kinds depend on it."""

@@ -26,7 +26,6 @@ from awa.core.pydantic_errors import checked_by
 from awa.core.query.filter import Moment
 from awa.core.states import JobState
 from awa.core.units.formatting import with_zone
-from awa.core.warning_codes import Code, Coded
 
 
 class EndedKind(Kind):
@@ -130,13 +129,18 @@ class RetryFromDlq(EndedKind):
 
 @register
 class Discard(EndedKind):
-    """Failed and cancelled jobs are deleted. Their earlier rows and all dead letters remain."""
+    """Failed and cancelled jobs are deleted. Their earlier rows and all dead letters remain. To
+    remove a person's data, use erase.
+    """
 
     name = "discard"
     changes = Changes(to=[GONE])
     title = "Discard"
     summary = "Delete the failed and cancelled jobs of a search."
-    command_details = "Failed and cancelled jobs are deleted. Their earlier rows remain."
+    command_details = (
+        "Failed and cancelled jobs are deleted. Their earlier rows remain. To remove a person's "
+        "data, use erase."
+    )
     verb = ("Delete", "Deleting", "deleted")
     icon = "close"
     effect = Effect.DELETES
@@ -154,13 +158,6 @@ class Discard(EndedKind):
 
     def params(self) -> dict[str, Any]:
         return {"eligible": sorted(self.eligible), "letters": self.source.letters}
-
-    def warnings(self) -> list[str]:
-        retained_data = (
-            "Older copies of the arguments, responses to callbacks and what operations have stored "
-            "remain until their retention ends. To remove a person's data, use erase."
-        )
-        return [*super().warnings(), Coded(Code.ROUTINE, retained_data)]
 
     def target(self) -> str:
         return "permanently"

@@ -31,6 +31,7 @@ from awa.core.query.filter import JobFilter
 from awa.core.query.searching.search_words import word
 from awa.core.states import TERMINAL_STATES, JobState
 from awa.core.units.formatting import exact_span, quantity
+from awa.core.warning_codes import Code, Coded
 
 EXAMINED_MAX_WORKFLOWS: Final = 10_000
 NAMED_MAX_STEPS: Final = 20
@@ -251,7 +252,8 @@ def _about_signal(step: Row) -> str:
             "Preview the signal before you send it again: its preview identifies those copies."
         )
     command = Command.of("bulk", "signal", f"operation:ID {word('awaits', name)}", name)
-    return f"{waiting} To send it again, use the ID of this rerun, and add any payload: {command}"
+    sentence = f"{waiting} To send it again, use the ID of this rerun, and add any payload:"
+    return Coded(Code.FINDING, sentence, command=command, jobs=step["workflows"])
 
 
 def _names(steps: list[Row]) -> str:

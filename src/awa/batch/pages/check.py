@@ -102,11 +102,6 @@ class Check:
         return Rivals.of(self.preview)
 
     @property
-    def misses_running(self) -> bool:
-        """True for a cancellation that leaves out running jobs."""
-        return self.spec.name == "cancel" and JobState.RUNNING in (self.preview["ineligible"] or ())
-
-    @property
     def result(self) -> str:
         """What will become of the jobs."""
         return wording.prediction(self.preview["op_kind"], self.preview["spec"])
