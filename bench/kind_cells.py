@@ -63,6 +63,12 @@ class Cell:
             return {self.state: True}
         return SPECS.get(self.kind, {})
 
+    def filter(self, queue: str) -> dict[str, Any]:
+        """Return a filter with which the operation skips none of the jobs in a queue."""
+        if (self.kind, self.state) == ("retry", "cancelled"):
+            return {"queue": queue, "state": self.state}
+        return {"queue": queue}
+
     @property
     def kept_jobs(self) -> int:
         """Return how many of the jobs the operation leaves as they are."""

@@ -268,7 +268,7 @@ async def _leading(url: str) -> AsyncIterator[Operate]:
                 if step.kind == UNDO:
                     submitted = await undo(conn, ended["id"])
                 else:
-                    submitted = await submit(conn, step.kind, {"queue": queue}, step.spec)
+                    submitted = await submit(conn, step.kind, step.filter(queue), step.spec)
                 ended, ended_s = await run_to_end(submitted["id"])
                 took.append(1000 * (ended_s - began))
                 if (ended["state"], ended["processed"]) != ("completed", jobs - step.kept_jobs):

@@ -23,6 +23,8 @@ from tests.batch.kit import (
 )
 from tests.rules import kit as rules
 
+pytestmark = pytest.mark.storage
+
 WAYS = ("plan", "no plan", "sql")
 TO_B = {"queue": "b"}
 PER_ORDER = {"per": "arg:order"}

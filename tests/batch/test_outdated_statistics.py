@@ -53,7 +53,8 @@ async def test_other_jobs_are_not_read(conn, database_url, known):
                 if kind == "undo":
                     ended = await undone(conn, runner, ended)
                 else:
-                    ended = await operate(conn, runner, kind, spec, {"queue": queue})
+                    named = {"state": "cancelled"} if kind == "retry" else {}
+                    ended = await operate(conn, runner, kind, spec, {"queue": queue, **named})
                 assert ended["processed"] == JOBS
                 work.append(await read() - before)
             return work

@@ -134,8 +134,10 @@ async def test_move_is_allowed_unless_it_starts_limited_jobs_in_a_new_queue(
     assert (await operate(conn, runner, "move_queue", SLOW, WORK))["processed"] == 2
 
 
-async def test_preview_of_a_move_rule_is_refused_although_its_queue_is_empty(conn):
+@pytest.mark.parametrize("call", [rules.service.preview, rules.service.create])
+async def test_move_rule_is_refused_although_its_queue_is_empty(conn, call):
     await limit(conn, "mail")
     await serve_all_queues(conn)
     with pytest.raises(package.ValidationError, match=REFUSAL):
-        await rules.service.preview(rules.on(conn), "move_queue", SLOW, {"queue": "mail"})
+        await call(rules.on(conn), "move_queue", SLOW, {"queue": "mail"})
+    assert await value(conn, "SELECT count(*) FROM awa.rules") == 0

@@ -108,7 +108,7 @@ async def test_retry_meets_the_cancel_rule_again(world, pool):
     (job,) = await world.enqueue()
     rule = await create(world, "cancel", kind="k")
     assert await take_ids(world) == []
-    where = {"queue": "default"}
+    where = {"state": "cancelled"}
     assert str(rule) in "".join((await preview(world.conn, "retry", where, {}))["warnings"])
     runner = await batch.new_runner(world.conn, pool)
     assert (await batch.operate(world.conn, runner, "retry", {}, where))["processed"] == 1

@@ -248,10 +248,11 @@ async def test_child_of_a_cancelled_or_deleted_workflow_is_not_retried(shop):
     job = await shop.started(shop.order, 1)
     await shop.client.cancel(job)
     await shop.lead()
-    assert skipped(await shop.operate("retry", {"kind": "charge"})) == {"workflow_cancelled": 1}
+    child = {"kind": "charge", "state": "cancelled"}
+    assert skipped(await shop.operate("retry", child)) == {"workflow_cancelled": 1}
     await shop.operate("discard", {"ids": [job]})
     for _ in range(2):  # with and without its journal
-        assert skipped(await shop.operate("retry", {"kind": "charge"})) == {"workflow_gone": 1}
+        assert skipped(await shop.operate("retry", child)) == {"workflow_gone": 1}
         await shop.lead()
 
 

@@ -146,7 +146,7 @@ def missed_all(operation: Operation) -> int:
 
 
 def not_changed(operation: Operation) -> list[str]:
-    """Return a sentence for the skipped jobs, the errors, and the jobs that its scan missed."""
+    """Return sentences about the jobs that an operation hasn't changed, or not yet."""
     sentences = []
     for outcome, verb in (("skipped", "Skipped"), ("errored", "Couldn't change")):
         if reasons := operation.get("totals", {}).get(outcome):
@@ -156,6 +156,18 @@ def not_changed(operation: Operation) -> list[str]:
     if missed := operation.get("left_before_scan"):
         sentences.append(
             f"{number_of_jobs(missed)} of the preview had already started, ended or changed."
+        )
+    if running := operation.get("still_running"):
+        sentences.append(
+            f"{number_of_jobs(running)} of the cancelled ones had begun an attempt. It may still "
+            "complete, but no other follows."
+        )
+    if reselected := operation.get("reselected"):
+        jobs = f"{number_of_jobs(reselected)} that another operation had already cancelled"
+        sentences.append(
+            f"This also reverses the decision about {jobs}."
+            if operation["undo_of"]
+            else f"This also selected {jobs}. Its undo skips them until this one is undone."
         )
     return sentences
 

@@ -11,7 +11,7 @@ async def test_retry_moves_the_jobs_of_every_database_and_the_undo_returns_them(
     await fill(fleet, eu=1, us=2)
     await fleet.start()
     await fleet.bulk.wait(await fleet.bulk.cancel(MAIL))
-    preview = await fleet.bulk.retry(MAIL, queue="slow", priority=4, preview=True)
+    preview = await fleet.bulk.retry("state:cancelled", queue="slow", priority=4, preview=True)
     assert [(move["to_queue"], move["jobs"]) for move in preview["moves"]] == [("slow", 3)]
     retry = await fleet.bulk.wait(await fleet.bulk.submit(preview))
     assert await places() == [("available", "slow", 4)] * 3

@@ -96,11 +96,12 @@ async def submission_of(
     operation = ParsedOperation.parse(op_kind, filter, spec)
     if operation.filter.is_empty() and not options.get("allow_all"):
         raise empty_filter(operation.filter)
+    params = submit_params(operation.subject, options)
     for predicate in operation.filter.predicates:
         await run.value(conn, "awa.json_predicate", {"text": predicate})
     await queue_limits.check(conn, operation.spec, operation.filter)
     jobs = candidates(operation.spec, operation.filter)
-    return Submission(operation.subject, jobs, options, submit_params(operation.subject, options))
+    return Submission(operation.subject, jobs, options, params)
 
 
 @dataclass(frozen=True, slots=True)
