@@ -61,7 +61,7 @@ async def test_fleet_finds_the_original(shop, database_url, second_url):
 
 async def test_commands_name_the_copy_and_suggest_no_retry_of_the_original(shop, awa):
     for group in ("job", "workflow"):
-        assert f"copied it to job {shop.copy}" in await printed(awa, "job", "show", shop.original)
+        assert f"copied it to job {shop.copy}" in await printed(awa, group, "show", shop.original)
     for words in (["job", "causes"], ["why", "kind:flow"]):
         searches = re.findall(r"bulk retry '(.*?)'", await printed(awa, *words))
         assert {"-is:copied" in search for search in searches} == {True}
