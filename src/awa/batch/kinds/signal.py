@@ -19,6 +19,7 @@ from awa.core.jsonb import restore_floats, shortest_form
 from awa.core.pydantic_errors import checked_by, refused
 from awa.core.states import WAITING_STATES, JobState
 from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code
 
 PAYLOAD_MAX_BYTES: Final = 65_536
 NAMED_MAX_SIGNALS: Final = 5
@@ -102,10 +103,9 @@ class Signal(Kind):
         text = (
             f"This includes {quantity(total, 'copied workflow')} whose original has no record of "
             f"receiving the signal {self.signal} at this point. If you only mean to repeat the "
-            "signal, exclude such copies with -id: and preview again. "
-            + named_jobs.how_to_list([row["id"] for row in rows], total)
+            "signal, exclude such copies with -id: and preview again."
         )
-        return [text]
+        return [named_jobs.warning(Code.FINDING, text, [row["id"] for row in rows], total)]
 
 
 async def other_signals(read: Read, name: str) -> str:
