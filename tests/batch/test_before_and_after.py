@@ -102,7 +102,10 @@ async def test_every_way_out_of_a_paused_queue_is_a_warning(conn, client, runner
     moved = await operate(conn, runner, "move_queue", MAIL, SLOW)
     await client.pause_queue("mail")
     kinds = [name for name, kind in KINDS.items() if "queue" in kind.model_fields]
-    results = {name: await preview(conn, name, MAIL, SLOW) for name in kinds} | {
+    searches = {"retry": MAIL | {"state": "cancelled"}}
+    results = {
+        name: await preview(conn, name, searches.get(name, MAIL), SLOW) for name in kinds
+    } | {
         "undo": await preview_undo(conn, moved["id"]),
         "job": {"warnings": await consequences_of_job(conn, "move_queue", SLOW, job_id)},
         "rule without jobs": await client.preview_rule("move_queue", SLOW, MAIL | {"tag": "x"}),
@@ -196,7 +199,7 @@ async def test_retry_shows_when_its_jobs_ended(conn, client):
             "UPDATE awa.finished_jobs SET finalized_at = now() - %s WHERE job_id = %s",
             [timedelta(hours=hours), job_id],
         )
-    seen = await preview(conn, "retry", MAIL, {})
+    seen = await preview(conn, "retry", MAIL | {"state": "cancelled"}, {})
     assert facts(seen) == {"ended": ("2 (11 h to 2 d ago)", None), "due": ("none", "2 now")}
 
 

@@ -72,6 +72,19 @@ async def test_remark_is_outside_the_warnings_but_stays_in_the_list(console, con
         assert " would be " in after.strip().splitlines()[-1]
 
 
+async def test_running_and_already_cancelled_jobs_are_remarks(conn, runner, world):
+    await add_jobs(conn, 2, tags=["acme"])
+    await operate(conn, runner, "cancel", {}, {"tag": "acme"})
+    await add_jobs(conn, 2)
+    await world.claim(1)
+    shown = outline(await preview(conn, "cancel", WORK, {}))
+    remarks = " ".join(note.text for note in shown.remarks)
+    assert ("1 job may finish" in remarks, "also selects 2 jobs" in remarks) == (True, True)
+    assert shown.warnings == []
+    second = await operate(conn, runner, "cancel", {}, WORK)
+    assert "cancellation of 2 jobs" in str(outline(await preview_undo(conn, second["id"])).remarks)
+
+
 async def test_undo_that_can_change_the_order_of_a_key_is_a_warning(conn, client, runner):
     await client.insert({}, kind="work", ordering_key="acme")
     move = await operate(conn, runner, "move_queue", {"queue": "slow"}, WORK)

@@ -129,8 +129,8 @@ def nothing_is_quick(monkeypatch):
 
 @pytest.mark.usefixtures("each_state", "nothing_is_quick")
 async def test_preview_always_counts_running_jobs_and_names_the_uncounted_states(conn):
-    seen = await preview(conn, "cancel", {"kind": "work"}, {})
-    assert (seen["total_matched"], seen["ineligible"]) == (4, {"running": 3})
+    seen = await preview(conn, "set_priority", {"kind": "work"}, {"priority": 1})
+    assert seen["ineligible"]["running"] == 3
     running, uncounted = (note.text for note in outline(seen).left_out)
     assert "3 running" in running
     assert uncounted.startswith("Not counted: any cancelled, completed or failed jobs")
@@ -142,7 +142,7 @@ async def test_preview_of_a_misspelt_name_leaves_nothing_out(conn, monkeypatch):
     for job_filter in {"kind": "wrok"}, {"queues": ["mial", "defualt"]}:
         seen = await preview(conn, "cancel", job_filter, {})
         assert (seen["ineligible"], outline(seen).left_out) == ({}, [])
-    for job_filter in {"kinds": ["wrok", "work"]}, {"exclude": [{"kind": "wrok"}]}:
+    for job_filter in {"kinds": ["wrok", "work"]}, {"exclude": [{"kind": "other"}]}:
         assert outline(await preview(conn, "cancel", job_filter, {})).has_uncounted
     expire(monkeypatch, "advising/unknown_kinds")
     assert outline(await preview(conn, "cancel", {"kind": "wrok"}, {})).has_uncounted

@@ -96,12 +96,12 @@ async def test_findings_leave_out_the_jobs_that_are_skipped(conn, runner):
         assert bool(having(seen["warnings"], Code.SEVERAL_TICKS)) is warns
 
 
-async def test_erasure_warns_first_about_the_descendants(database_url, conn):
+async def test_erasure_counts_the_descendants_before_its_general_warning(database_url, conn):
     async with open_shop(database_url, conn) as shop:
         job = await shop.started(shop.season, 3)
-        first, *_, last = (await preview(conn, "erase", {"ids": [job]}, {}))["warnings"]
-    assert (first.code, last.code) == (Code.RELATIVES, Code.EFFECT_OF_KIND)
-    assert f"erases {first.jobs} descendants" in first
+        *_, counted, general = (await preview(conn, "erase", {"ids": [job]}, {}))["warnings"]
+    assert (counted.code, general.code) == (Code.RELATIVES, Code.EFFECT_OF_KIND)
+    assert f"erases {counted.jobs} descendants" in counted
 
 
 async def test_fleet_limits_a_command_to_the_database_of_its_warning(two):

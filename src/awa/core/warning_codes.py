@@ -47,7 +47,6 @@ class Code(IntEnum):
 
     # No hazard, such as a required approval. The outline shows it apart from the warnings.
     REMARK = auto()
-    ROUTINE = REMARK
 
 
 class Mention(NamedTuple):
@@ -107,11 +106,6 @@ def mentions_of(warning: str) -> tuple[Mention, ...]:
 def coded(code: Code, warnings: Iterable[str]) -> list[str]:
     """Return the warnings with this code. A warning that has a code already keeps it."""
     return [warning if isinstance(warning, Coded) else Coded(code, warning) for warning in warnings]
-
-
-def reworded(warning: str, text: str) -> str:
-    """Return another text for a warning, with the same code."""
-    return Coded(warning.code, text, warning.mentions) if isinstance(warning, Coded) else text
 
 
 def labelled(label: str, warning: str) -> str:

@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from awa.apps.commands import bench
+from awa.batch.previewing.outline import outline
 from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
 from tests.batch.kit import WORK, add_jobs, add_scheduled, operate, rows, run_to_end, value
@@ -77,7 +78,7 @@ async def test_move_of_completed_jobs_does_not_suggest_running_them_again(world,
 async def test_long_search_is_not_replaced_by_a_word_that_selects_other_jobs(conn):
     await add_jobs(conn, 1)
     seen = await preview(conn, "discard", {"ids": list(range(1, 200))}, {})
-    (advice,) = (text for text in seen["warnings"] if OTHER_STATES in text)
+    (advice,) = (note.text for note in outline(seen).left_out)
     assert advice.endswith("use the same search with the command bulk cancel")
 
 
@@ -183,7 +184,7 @@ async def test_unfreezing_stays_in_the_chosen_database(two, printed, follow):
     await follow(text, source="batch/cli/control.py", changes=[mine], add=())
 
 
-@pytest.mark.parametrize("interface", ["command", "page", "http"])
+@pytest.mark.parametrize("interface", ["command", "page"])
 async def test_advice_of_a_preview_stays_in_the_chosen_database(
     *, two, fleet_app, visit, printed, follow, interface
 ):
@@ -192,17 +193,10 @@ async def test_advice_of_a_preview_stays_in_the_chosen_database(
     user = visit(app=fleet_app)
     if interface == "command":
         text = await printed("--database eu bulk discard queue:email --preview")
-    elif interface == "page":
+    else:
         await user.log_in("admin")
         form = {"q": "queue:email", "op_kind": "discard", "check": "1"}
         text = (await user.get("/db/eu/operations/new", **form)).one(id="left-out").text
-    else:
-        response = await user.client.post(
-            "/db/eu/api/batch-ops/preview",
-            json={"op_kind": "discard", "filter": {"queue": "email"}},
-            headers=ADMIN,
-        )
-        text = "\n".join(response.json()["warnings"])
     await follow(text, OTHER_STATES, source="batch/kinds/other_states.py", changes=[mine])
 
 

@@ -16,7 +16,6 @@ from awa.batch.advice.part import Part
 from awa.batch.counting import estimate
 from awa.batch.gates import approval
 from awa.batch.kinds import KINDS
-from awa.batch.kinds.cancel import Cancel
 from awa.batch.operation import operation_from_row
 from awa.batch.previewing.preview import preview_part, whole_preview
 from awa.batch.records import arrivals, chains, parts, read, remaining
@@ -34,7 +33,6 @@ from awa.core.errors import Conflict
 from awa.core.fleet.gather import as_databases, gather
 from awa.core.query.advising import remarks
 from awa.core.query.redaction.stored_filters import mask_filters
-from awa.core.states import JobState
 from awa.core.warning_codes import Code, Coded, coded, worst_first
 from awa.toolkit.fleet import Target
 
@@ -132,14 +130,10 @@ class Continuation:
         return Submission(parsed.subject, jobs, options, params, await self._approval_reason(conn))
 
     async def _first(self, conn: Connection) -> dict[str, Any]:
-        """Return this database's part of the first operation, with the spec to continue with."""
+        """Return this database's part of the first operation."""
         first = await run.row(conn, "records/parts", {"ids": [self.first_id]})
         if first is None:
             raise read.no_such_operation(self.first_id)
-        # A job that fails and retries evades a cancellation whenever it is running.
-        may_run = {JobState.RUNNING, JobState.RETRYABLE} & set(self.operation["remaining"] or ())
-        if first["op_kind"] == Cancel.name and (may_run or self.operation["spec"].get("running")):
-            first["spec"] |= {"running": True}
         return first
 
     async def _parsed(self, conn: Connection) -> ParsedOperation:

@@ -14,11 +14,13 @@ from awa.batch import wording
 from awa.batch.advice.consequence_words import as_warnings
 from awa.batch.kinds import other_states
 from awa.batch.kinds.base import KINDS, UNDO
+from awa.batch.kinds.cancel import Cancel
 from awa.batch.previewing import facts
 from awa.batch.previewing.facts import Fact
 from awa.batch.rows import Consequence, Preview
 from awa.core.command import Command
 from awa.core.query.filter import JobFilter
+from awa.core.states import JobState
 from awa.core.units.formatting import quantity
 from awa.core.warning_codes import (
     Code,
@@ -97,9 +99,6 @@ def outline(preview: Mapping[str, Any]) -> Outline:
     if preview.get("op_kind") == UNDO:
         warnings = _without_terms(warnings)
         left_out = _without_terms(left_out)
-    remarks = having(preview["warnings"], Code.REMARK)
-    if claimed := preview.get("prefetched"):
-        remarks.append(wording.prefetched(claimed))
     labelled = _with_dead_letters_named(preview)
     databases = {name: row["total_matched"] for name, row in preview.get("databases", {}).items()}
     return Outline(
@@ -110,7 +109,7 @@ def outline(preview: Mapping[str, Any]) -> Outline:
         ({"database": databases} if databases else {}) | facts.breakdown(labelled),
         facts.sample(labelled),
         has_uncounted=bool(preview.get("uncounted_states")),
-        remarks=[Note(text) for text in remarks],
+        remarks=[Note(text) for text in _remarks(preview)],
     )
 
 
@@ -142,6 +141,26 @@ def leaving_out(job_filter: JobFilter, declined: Sequence[Consequence]) -> JobFi
     fields = job_filter.to_json()
     ties = {*fields.get("ties_none", ()), *(tied["tie"] for tied in declined)}
     return JobFilter.parse(fields | {"ties_none": sorted(ties)})
+
+
+def _remarks(preview: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the facts that are no hazard, most of which follow from the preview's counts."""
+    yield from having(preview["warnings"], Code.REMARK)
+    if claimed := preview.get("prefetched"):
+        yield wording.prefetched(claimed)
+    running = preview["breakdown"].get("state", {}).get(JobState.RUNNING)
+    if running and preview.get("op_kind") == Cancel.name and not preview["spec"].get("running"):
+        yield f"{quantity(running)} may finish the current attempt, but no other follows."
+    if (reselected := preview.get("reselected")) and preview["op_kind"] == UNDO:
+        yield (
+            f"This also withdraws the second cancellation of {quantity(reselected)}. The first "
+            "cancellation stays in force until it is undone too."
+        )
+    elif reselected:
+        yield (
+            f"This also selects {quantity(reselected)} that another operation has already "
+            "cancelled. Its undo skips such jobs until this one is undone."
+        )
 
 
 def _with_dead_letters_named(preview: Mapping[str, Any]) -> Mapping[str, Any]:
