@@ -133,7 +133,7 @@ async def test_preview_always_counts_running_jobs_and_names_the_uncounted_states
     assert seen["ineligible"]["running"] == 3
     running, uncounted = (note.text for note in outline(seen).left_out)
     assert "3 running" in running
-    assert uncounted.startswith("Not counted: any cancelled, completed or failed jobs")
+    assert uncounted.startswith("Not counted: any cancelled, completed, failed or waiting_external")
     assert (await preview(conn, "cancel", {"tag": "none"}, {}))["ineligible"] is None
 
 

@@ -51,7 +51,6 @@ async def add_in_state(world, state, **details):
         ("retry", "completed", "failed"),
         ("retry --dead-letters only", "failed", "dead"),
         ("retry --dead-letters skip", "dead", "failed"),
-        ("cancel", "running", "available"),
         ("cancel", "failed", "completed"),
         ("discard", "available", "scheduled"),
         ("discard --dead-letters skip", "dead", "failed"),

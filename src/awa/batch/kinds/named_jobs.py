@@ -14,9 +14,3 @@ def warning(code: Code, fact: str, first_ids: list[int], total: int) -> Coded:
     jobs = "them" if len(first_ids) == total else f"the first {len(first_ids)}"
     command = Command.of("job", "list", search_text.write({"ids": first_ids}))
     return Coded(code, f"{fact} To list {jobs}:", command=command, jobs=total)
-
-
-def how_to_list(first_ids: list[int], total: int) -> str:
-    """Return a sentence that ends with the command that lists these jobs."""
-    jobs = "them" if len(first_ids) == total else f"the first {len(first_ids)}"
-    return f"To list {jobs}: {Command.of('job', 'list', search_text.write({'ids': first_ids}))}"
