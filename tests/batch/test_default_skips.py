@@ -202,6 +202,14 @@ async def test_sample_finds_that_all_jobs_are_held(world, runner, monkeypatch):
     assert (seen["skipped"], done["skipped"]) == (1_000, 1_000)
 
 
+async def test_few_held_jobs_among_many_are_counted_exactly(world, monkeypatch):
+    monkeypatch.setattr(consequence_counts, "SAMPLE_MAX_JOBS", 70)
+    await add_jobs(world.conn, 1_000, queue="a")
+    await add_jobs(world.conn, 3, queue="a", tags=["bad"])
+    await rules.create(world, "hold", queues=["a"], tag="bad")
+    assert (await preview(world.conn, "move_queue", WORK, TO_B))["skipped"] == 3
+
+
 @pytest.mark.parametrize("kind", ["retry", "retry_from_dlq", "rerun"])
 async def test_new_run_in_another_queue_does_not_escape_a_hold(world, runner, kind):
     if kind == "retry_from_dlq":

@@ -1,6 +1,6 @@
 -- name: cases
--- Counts the jobs to which each of some cases applies, and returns a detail for each case. It leaves
--- out the jobs with a {skip_reason}.
+-- Counts the jobs to which each of some cases applies, and returns a detail for each case. It
+-- leaves out the jobs with a {skip_reason}.
 -- index: the indexes of {jobs}
 -- bound: the matching jobs; the conditions are evaluated for one in `step` of those with the hint
 -- params: step, and the parameters of the filter and of the kind

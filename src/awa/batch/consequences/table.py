@@ -87,14 +87,20 @@ _HOLDS_BY_ROUTE: Final = (
     "FROM awa.active_rules r WHERE r.action = 'hold' AND r.guards_up_to IS NULL"
     " AND r.filter ?| '{queue,queues,priority,text,exclude}'"
 )
+_MAY_LEAVE_HOLD: Final = (
+    f"EXISTS (SELECT {_HOLDS_BY_ROUTE})"
+    f" AND EXISTS (SELECT FROM unnest(ARRAY(SELECT r.filter {_HOLDS_BY_ROUTE})) hold"
+    " WHERE (coalesce(hold -> 'queue', hold -> 'queues') ? j.queue) IS NOT FALSE"
+    " AND (hold ->> 'kind' = j.kind) IS NOT FALSE"
+    " AND (hold ->> 'tag' IS NULL OR hold ->> 'tag' = ANY (j.tags)) OFFSET 0)"
+)
 _STAYS_HELD: Final = Case(
     "This skips {jobs} that it would release from a hold: awa rule show {detail}",
     f"{MOVED} AND EXISTS (SELECT FROM {_RULES_BEFORE} b WHERE b.action = 'hold')"
     f" AND NOT EXISTS (SELECT FROM {_RULES_AFTER} a WHERE a.action = 'hold')",
     skips="held",
     detail=f"(SELECT min(b.rule_id::text) FROM {_RULES_BEFORE} b WHERE b.action = 'hold')",
-    hint=f"EXISTS (SELECT {_HOLDS_BY_ROUTE}) AND (j.queue IN (SELECT unnest(r.queues)"
-    f" {_HOLDS_BY_ROUTE}) OR EXISTS (SELECT {_HOLDS_BY_ROUTE} AND r.queues IS NULL))",
+    hint=_MAY_LEAVE_HOLD,
     if_sets=("queue", "priority"),
     if_named=False,
     in_rules=False,

@@ -12,8 +12,8 @@ SELECT r.*
 -- index: the indexes of {jobs}
 -- bound: the backlog; sorts the matching jobs
 -- params: per, keeps_newest, merges_labels, and the parameters of the filter
--- A job is a duplicate of the first job with its value and its labels. If it is that job itself, but
--- not the first with its value, it `has_other_labels`, and is returned so that it counts as skipped.
+-- A job is a duplicate of its twin: the first job with its value and its labels. A job that has no
+-- twin, and isn't the first with its value, `has_other_labels`. It is returned to count as skipped.
 SELECT k.*, jsonb_build_object('duplicate_of', k.kept_id) AS note
   FROM (SELECT c.*,
                CASE WHEN c.has_twin THEN c.twin_id ELSE first_value(c.id) OVER kept END AS kept_id,
@@ -24,13 +24,15 @@ SELECT k.*, jsonb_build_object('duplicate_of', k.kept_id) AS note
                CASE WHEN c.has_twin THEN c.twin_metadata
                     ELSE first_value(c.metadata) OVER kept END AS kept_metadata,
                NOT c.has_twin AND c.labels <> first_value(c.labels) OVER kept AS has_other_labels
-          FROM (SELECT v.*, NOT %(merges_labels)s AND v.id <> first_value(v.id) OVER twins AS has_twin,
+          FROM (SELECT v.*,
+                       NOT %(merges_labels)s AND v.id <> first_value(v.id) OVER twins AS has_twin,
                        first_value(v.id) OVER twins AS twin_id,
                        first_value(v.created_at) OVER twins AS twin_created_at,
                        first_value(v.run_at) OVER twins AS twin_run_at,
                        first_value(v.metadata) OVER twins AS twin_metadata
                   FROM (SELECT j.*, awa.compared_labels(j.tags, j.metadata) AS labels,
-                               awa.compared_value(%(per)s::text, j.tags, j.args, j.metadata) AS value
+                               awa.compared_value(%(per)s::text, j.tags, j.args, j.metadata)
+                                   AS value
                           FROM {jobs} j WHERE {filter} OFFSET 0) v
                  WHERE v.value IS NOT NULL
                 WINDOW twins AS (PARTITION BY v.value COLLATE "C", v.kind COLLATE "C",
