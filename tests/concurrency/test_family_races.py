@@ -221,7 +221,11 @@ async def test_result_that_arrives_during_an_erasure_is_deleted(stage: Stage) ->
             await other.finish(claimed)
             values = {"ids": [claimed[0].job_id], "values": ['"Ada"']}
             await run.value(other.conn, "awa.keep_child_values", values)
-            await shop.operate("erase", {"ids": [job]})
+            await submit(shop.conn, "erase", {"ids": [job]}, {})
+            while await value(shop.conn, "SELECT count(*) FROM awa.jobs WHERE id = %s", job):
+                await shop.runner.step()
             await shop.lead()
+        await run_to_end(shop.runner)
         await shop.lead()
+        assert await value(shop.conn, "SELECT count(*) FROM awa.jobs") == 0
         assert await value(shop.conn, "SELECT count(*) FROM awa.workflow_values") == 0

@@ -42,6 +42,7 @@ async def test_erasure_takes_the_descendants_that_its_preview_counts(
     where = {by: {"ids": [season], "args_contains": {"count": 3}, "kind": "season"}[by]}
     seen = await preview(shop.conn, "erase", where, {})
     assert seen["total_matched"] + seen["descendants"] == 9
+    assert any(f"{seen['descendants']} descendants" in text for text in seen["warnings"])
     done = await operate(shop.conn, shop.runner, "erase", {}, where, plan_token=seen["plan_token"])
     assert (done["state"], done["total_matched"], done["processed"]) == ("completed", 9, 9)
     assert await all_ids(shop) == others
@@ -50,7 +51,7 @@ async def test_erasure_takes_the_descendants_that_its_preview_counts(
 
 async def test_erasure_takes_children_that_start_after_its_scan(shop):
     job = await shop.season.enqueue(2)
-    erasure = await submit(shop.conn, "erase", {"ids": [job.id]}, {})
+    erasure = await submit(shop.conn, "erase", {"ids": [job.id]}, {}, hold_jobs=False)
     while (await read.get(shop.conn, erasure["id"]))["state"] != "running":
         await shop.runner.step()
     await control.pause(shop.conn, erasure["id"])

@@ -53,7 +53,8 @@ async def test_filters_select_descendants_and_workflows(client, conn, database_u
             waiting = await sample.groups(conn, ["available", "scheduled"], wanted, jobs=100)
             assert sample.count_of(waiting).jobs == jobs
             assert sample.count_of(await sample.completed(conn, wanted)).jobs == 0
-        assert (await operate(conn, runner, "erase", {}, parsed("is:workflow")))["processed"] == 5
+        erasure = await operate(conn, runner, "erase", {}, parsed("is:workflow"))
+        assert erasure["processed"] == 5 + 8  # with their other descendants
 
 
 @pytest.mark.parametrize(

@@ -110,7 +110,7 @@ async def test_a_dump_has_nothing_of_jobs_with_a_long_history(
     assert await found() == set()
     assert (seen["total_matched"], done["totals"]) == (hers, {"processed": {"changed": hers}})
     assert (done["submitted_by"], done["reason"]) == ("operator", "request 7")
-    assert done["filter"] == {"args_contains": {"customer": "(erased)"}}
+    assert done["filter"] == {"args_contains": {"customer": "(erased)"}, "large_args": "include"}
     assert await pictures(conn) == before[hers:]
     assert await value(conn, "SELECT count(*) FROM awa.unique_keys") == 0
     await (await World.on(conn)).audit()
@@ -137,7 +137,6 @@ async def test_data_of_jobs_that_were_deleted_or_edited_before_is_removed(
     await end(conn, "default", "failed", MARK)
     await operate(conn, runner, "move_queue", {"queue": "moved"}, {"queue": "default"})
     await operate(conn, runner, "edit_args", {"remove": ["to"]}, {"queue": "moved"})
-    assert "erase" in (await preview(conn, "discard", {"ids": [discarded]}, {}))["warnings"][-1]
     await operate(conn, runner, "discard", {}, {"ids": [discarded]})
     await operate(conn, runner, "cancel", {}, {"error_contains": f"no mailbox {MARK}"})
     await operate(conn, runner, "cancel", {}, {"args_in": {"path": "cc", "values": MANY}})

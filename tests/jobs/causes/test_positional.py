@@ -34,14 +34,15 @@ def test_python_counts_by_position_but_not_by_a_secret_name(jobs):
 
 
 @pytest.mark.usefixtures("jobs")
-def test_command_shows_the_values_unless_its_role_is_a_viewer(database_url, bare):
+def test_command_shows_the_values_only_with_reveal(database_url, bare):
     role = f"viewer_{uuid4().hex}"
     with psycopg.connect(database_url, autocommit=True) as conn:
         conn.execute(f"CREATE ROLE {role}; SELECT awa.grant_role('{role}', 'viewer')")
     as_viewer = make_conninfo(database_url, options=f"-c role={role}")
-    for url, expected in ((database_url, SHOWN), (as_viewer, HIDDEN)):
-        counted = bare("--database-url", url, "job", "count", "--by", BY, "--json").document
-        assert pairs(counted["items"]) == expected
+    for url in (database_url, as_viewer):
+        count = ["--database-url", url, "job", "count", "--by", BY, "--json"]
+        assert pairs(bare(*count).document["items"]) == HIDDEN
+        assert pairs(bare(*count, "--reveal").document["items"]) == SHOWN
 
 
 @pytest.mark.parametrize("role", ["viewer", "operator", "admin"])
