@@ -21,9 +21,9 @@ ADA = '{"name": "Ada"}'
 ERASED = {"processed": {"changed": 1}}
 
 
-async def listed(leader: Leader, kind: str, where: Any, spec: Any = None) -> Row:
+async def listed(leader: Leader, kind: str, where: Any, spec: Any = None, **options: Any) -> Row:
     """Submit an operation, and stop it when its jobs are listed but not changed."""
-    operation = await submit(leader.conn, kind, where, spec or {})
+    operation = await submit(leader.conn, kind, where, spec or {}, **options)
     while operation["state"] != "running":
         assert await leader.runner.step()
         operation = await leader.sums(operation)
@@ -110,7 +110,7 @@ async def test_running_job_that_no_longer_matches_is_not_erased(stage: Stage) ->
     async with leading(stage) as leader:
         worker = await stage.actor()
         ids = await worker.enqueue()
-        operation = await listed(leader, "erase", {"state": "available"})
+        operation = await listed(leader, "erase", {"state": "available"}, hold_jobs=False)
         await worker.claim()
         assert await totals(leader, operation) == {"skipped": {"filter_drift": 1}}
         assert await worker.states(ids) == ["running"]

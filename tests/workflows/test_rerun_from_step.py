@@ -361,7 +361,8 @@ async def test_erasure_of_an_inherited_signal_reaches_both(shop):
 
     await complete(shop, body, ["approved"])
     await rerun(shop)
-    assert (await shop.operate("erase", {"anywhere": "ada@example.org"}))["processed"] == 2
+    erasure = await shop.operate("erase", {"anywhere": "ada@example.org"})
+    assert erasure["processed"] == 3  # with the original's child
     await shop.lead()
     assert await shop.stored() == 0
 
