@@ -321,6 +321,9 @@ CREATE TABLE awa.batch_operations (
     continues uuid,
     first_operation uuid,
     undo_until timestamp with time zone,
+    still_running bigint DEFAULT 0 NOT NULL,
+    reselected bigint DEFAULT 0 NOT NULL,
+    hold_is_default boolean,
     CONSTRAINT batch_operations_max_jobs_check CHECK ((max_jobs > 0)),
     CONSTRAINT batch_operations_max_rows_per_second_check CHECK ((max_rows_per_second > 0)),
     CONSTRAINT batch_operations_paused_check CHECK (((state = 'paused'::text) = (paused_from IS NOT NULL))),
@@ -518,7 +521,8 @@ CREATE TABLE awa.rules (
     to_erase boolean DEFAULT false NOT NULL,
     app text,
     name text,
-    version text
+    version text,
+    begins_at timestamp with time zone
 )
 WITH (fillfactor='50');
 CREATE TABLE awa.job_changes (
@@ -528,6 +532,13 @@ CREATE TABLE awa.job_changes (
     actor text NOT NULL,
     login text DEFAULT SESSION_USER NOT NULL,
     set_fields text[]
+);
+CREATE TABLE awa.reselected_jobs (
+    job_id bigint NOT NULL,
+    operation_id uuid NOT NULL,
+    at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    last_step uuid NOT NULL,
+    is_in_force boolean DEFAULT true NOT NULL
 );
 CREATE TABLE awa.rule_jobs (
     rule_id uuid NOT NULL,
@@ -1072,10 +1083,12 @@ CREATE TABLE awa.overtaken_operations (
     operation_id uuid NOT NULL,
     overtaken_id uuid NOT NULL
 );
-CREATE TABLE awa.confirmed_jobs (
+CREATE TABLE awa.last_attempts (
+    lane_seq bigint NOT NULL,
+    job_id bigint NOT NULL,
     operation_id uuid NOT NULL,
-    block bigint NOT NULL,
-    ids int8multirange NOT NULL
+    decided_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    reason text
 );
 CREATE TABLE awa.queue_meta (
     queue text NOT NULL,
@@ -1173,6 +1186,12 @@ CREATE TABLE awa.rule_tallies (
 )
 WITH (autovacuum_vacuum_scale_factor='0', autovacuum_vacuum_threshold='1000');
 ALTER TABLE ONLY awa.rule_tallies REPLICA IDENTITY FULL;
+CREATE SEQUENCE awa.job_positions
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1;
 CREATE TABLE awa.workflow_inbox (
     workflow_id bigint NOT NULL,
     step_id bigint DEFAULT 0 NOT NULL,
@@ -1219,6 +1238,15 @@ UNION ALL
     p.started_at,
     p.ended_at
    FROM awa.past_runtimes p;
+CREATE TABLE awa.activity_totals (
+    slot smallint NOT NULL,
+    scope text NOT NULL,
+    name text NOT NULL,
+    outcome awa.attempt_outcome NOT NULL,
+    jobs bigint NOT NULL,
+    CONSTRAINT activity_totals_scope_check CHECK ((scope = ANY (ARRAY['queue'::text, 'kind'::text])))
+)
+WITH (fillfactor='50');
 CREATE TABLE awa.stopping_handlers (
     key_hash bigint NOT NULL,
     lane_seq bigint NOT NULL,
@@ -1281,9 +1309,10 @@ CREATE VIEW awa.active_rules AS
     to_erase,
     app,
     name,
-    version
+    version,
+    begins_at
    FROM awa.rules rule
-  WHERE ((ended_at IS NULL) AND ((expires_at IS NULL) OR (expires_at > clock_timestamp())));
+  WHERE ((ended_at IS NULL) AND ((expires_at IS NULL) OR (expires_at > clock_timestamp())) AND ((begins_at IS NULL) OR (begins_at <= clock_timestamp())));
 CREATE TABLE awa.activity (
     at timestamp with time zone NOT NULL,
     scope text NOT NULL,
@@ -1323,15 +1352,6 @@ CREATE TABLE awa.activity_state (
     blocks bigint[] DEFAULT '{}'::bigint[] NOT NULL,
     seen pg_snapshot,
     CONSTRAINT activity_state_one_check CHECK (one)
-)
-WITH (fillfactor='50');
-CREATE TABLE awa.activity_totals (
-    slot smallint NOT NULL,
-    scope text NOT NULL,
-    name text NOT NULL,
-    outcome awa.attempt_outcome NOT NULL,
-    jobs bigint NOT NULL,
-    CONSTRAINT activity_totals_scope_check CHECK ((scope = ANY (ARRAY['queue'::text, 'kind'::text])))
 )
 WITH (fillfactor='50');
 CREATE TABLE awa.announced_skips (
@@ -1482,6 +1502,11 @@ CREATE TABLE awa.checked_claims (
     open_nos bigint[] NOT NULL
 )
 WITH (fillfactor='50');
+CREATE TABLE awa.confirmed_jobs (
+    operation_id uuid NOT NULL,
+    block bigint NOT NULL,
+    ids int8multirange NOT NULL
+);
 CREATE TABLE awa.cron_declarations (
     name text NOT NULL,
     app text NOT NULL,
@@ -1507,6 +1532,10 @@ CREATE TABLE awa.cron_ticks (
     check_at timestamp with time zone,
     backfilled_at timestamp with time zone,
     CONSTRAINT cron_ticks_state_check CHECK ((state = ANY (ARRAY['queued'::text, 'skipped'::text, 'enqueued'::text, 'completed'::text, 'failed'::text, 'cancelled'::text])))
+);
+CREATE TABLE awa.descendant_searches (
+    operation_id uuid NOT NULL,
+    after_id bigint NOT NULL
 );
 CREATE TABLE awa.dlq_entries (
     job_id bigint NOT NULL,
@@ -1803,12 +1832,6 @@ UNION ALL
     finished_places.enqueue_shard,
     finished_places.progress
    FROM awa.finished_places;
-CREATE SEQUENCE awa.job_positions
-    START WITH 1
-    INCREMENT BY 1
-    NO MINVALUE
-    NO MAXVALUE
-    CACHE 1;
 CREATE VIEW awa.job_records AS
  SELECT r.job_id,
     NULL::json AS doc,
@@ -2955,6 +2978,8 @@ ALTER TABLE awa.deferred_jobs
     ADD CONSTRAINT deferred_jobs_parked_check CHECK (((state <> 'available'::text) OR (concurrency_key IS NOT NULL) OR (held_by IS NOT NULL))) NOT VALID;
 ALTER TABLE ONLY awa.deferred_jobs
     ADD CONSTRAINT deferred_jobs_pkey PRIMARY KEY (job_id);
+ALTER TABLE ONLY awa.descendant_searches
+    ADD CONSTRAINT descendant_searches_pkey PRIMARY KEY (operation_id);
 ALTER TABLE ONLY awa.dlq_entries
     ADD CONSTRAINT dlq_entries_pkey PRIMARY KEY (job_id);
 ALTER TABLE ONLY awa.erased_tasks
@@ -2993,6 +3018,8 @@ ALTER TABLE ONLY awa.lanes
     ADD CONSTRAINT lanes_pkey PRIMARY KEY (lane_id);
 ALTER TABLE ONLY awa.lanes
     ADD CONSTRAINT lanes_queue_priority_enqueue_shard_copy_key UNIQUE (queue, priority, enqueue_shard, copy);
+ALTER TABLE ONLY awa.last_attempts
+    ADD CONSTRAINT last_attempts_pkey PRIMARY KEY (lane_seq);
 ALTER TABLE ONLY awa.leases
     ADD CONSTRAINT leases_pkey PRIMARY KEY (name);
 ALTER TABLE ONLY awa.list_values
@@ -3027,6 +3054,8 @@ ALTER TABLE ONLY awa.queue_paces
     ADD CONSTRAINT queue_paces_pkey PRIMARY KEY (queue);
 ALTER TABLE ONLY awa.releases
     ADD CONSTRAINT releases_pkey PRIMARY KEY (release);
+ALTER TABLE ONLY awa.reselected_jobs
+    ADD CONSTRAINT reselected_jobs_pkey PRIMARY KEY (operation_id, job_id);
 ALTER TABLE ONLY awa.result_slots
     ADD CONSTRAINT result_slots_pkey PRIMARY KEY (slot);
 ALTER TABLE ONLY awa.retention_horizon
@@ -3174,6 +3203,7 @@ CREATE INDEX kept_unique_keys_kept_until_idx ON awa.kept_unique_keys USING btree
 CREATE INDEX lane_claims_runtime_id_claimed_at_idx ON ONLY awa.lane_claims USING btree (runtime_id, claimed_at) WHERE (jobs > 0);
 CREATE INDEX lane_claims_seqs_idx ON ONLY awa.lane_claims USING gist (seqs) WHERE (jobs > 0);
 CREATE INDEX lane_kinds_by_lane ON awa.lane_kinds USING btree (lane_id);
+CREATE INDEX last_attempts_by_job ON awa.last_attempts USING btree (job_id);
 CREATE INDEX older_debounced_jobs_key_idx ON awa.older_debounced_jobs USING btree (key);
 CREATE INDEX owed_follow_ups_kind_id_idx ON awa.owed_follow_ups USING btree (kind, id);
 CREATE INDEX owed_follow_ups_owed_at_idx ON awa.owed_follow_ups USING btree (owed_at);
@@ -3187,6 +3217,8 @@ CREATE UNIQUE INDEX ready_entries_lane_id_lane_seq_slot_idx ON ONLY awa.ready_en
 CREATE INDEX ready_entries_lane_id_txid_lane_seq_idx ON ONLY awa.ready_entries USING btree (lane_id, txid, lane_seq) WHERE (txid IS NOT NULL);
 CREATE INDEX ready_tombstones_lane_id_first_seq_last_seq_idx ON ONLY awa.ready_tombstones USING btree (lane_id, first_seq) INCLUDE (last_seq);
 CREATE INDEX releases_release_idx ON awa.releases USING btree (release) WHERE (paused_at IS NOT NULL);
+CREATE INDEX reselected_jobs_by_job ON awa.reselected_jobs USING btree (job_id);
+CREATE INDEX reselected_jobs_by_step ON awa.reselected_jobs USING btree (last_step, job_id);
 CREATE INDEX rule_events_by_time ON awa.rule_events USING btree (at);
 CREATE INDEX rule_events_rule_id_id_idx ON awa.rule_events USING btree (rule_id, id);
 CREATE INDEX rule_failures_at_idx ON awa.rule_failures USING btree (at);
@@ -3220,42 +3252,32 @@ CREATE TRIGGER announce_pause AFTER INSERT OR UPDATE OF paused ON awa.queue_meta
 CREATE TRIGGER announce_pause AFTER INSERT OR UPDATE OF paused_at ON awa.releases FOR EACH ROW WHEN ((new.paused_at IS NOT NULL)) EXECUTE FUNCTION awa.announce_control('paused_release', 'release');
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.batch_operation_events FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE DELETE OR UPDATE OF held_at, held_by, held_login, reason OR TRUNCATE ON awa.batch_operation_holds FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
-CREATE TRIGGER append_only BEFORE UPDATE OF id, op_kind, filter, spec, submitted_by, submitted_at, reason, max_jobs, not_before, undo_of, hold_jobs, continues, first_operation OR TRUNCATE ON awa.batch_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER append_only BEFORE UPDATE OF id, op_kind, filter, spec, submitted_by, submitted_at, reason, max_jobs, not_before, undo_of, hold_jobs, hold_is_default, continues, first_operation OR TRUNCATE ON awa.batch_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.events FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE DELETE OR UPDATE OF operation_id, max_jobs OR TRUNCATE ON awa.fleet_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.job_changes FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.rule_events FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
-CREATE TRIGGER append_only BEFORE UPDATE OF id, action, queues, reason, created_by, created_at, guards_up_to, job_ids ON awa.rules FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER append_only BEFORE UPDATE OF id, action, queues, reason, created_by, created_at ON awa.rules FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER apply_policy BEFORE INSERT ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.apply_policy();
 CREATE TRIGGER begin_hold AFTER INSERT ON awa.batch_operations FOR EACH ROW WHEN (new.hold_jobs) EXECUTE FUNCTION awa.guard_operation();
 CREATE TRIGGER begin_unmarked BEFORE INSERT ON awa.batch_operations FOR EACH ROW WHEN ((new.to_erase AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER begin_unmarked BEFORE INSERT ON awa.rules FOR EACH ROW WHEN ((new.to_erase AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER check_rule BEFORE INSERT OR UPDATE OF spec, filter, expires_at ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.check_rule();
 CREATE TRIGGER declared_filter BEFORE UPDATE OF filter ON awa.rules FOR EACH ROW WHEN ((NOT awa.may_follow_filter(new.*))) EXECUTE FUNCTION awa.refuse_change();
-CREATE TRIGGER end_hold AFTER UPDATE OF state ON awa.batch_operations FOR EACH ROW WHEN ((new.hold_jobs AND (new.state = ANY (ARRAY['completed'::text, 'cancelled'::text, 'failed'::text])))) EXECUTE FUNCTION awa.guard_operation();
+CREATE TRIGGER end_hold AFTER UPDATE OF state ON awa.batch_operations FOR EACH ROW WHEN ((new.hold_jobs AND (new.state = ANY (ARRAY['cancelling'::text, 'completed'::text, 'cancelled'::text, 'failed'::text])))) EXECUTE FUNCTION awa.guard_operation();
 CREATE TRIGGER end_once BEFORE UPDATE OF state, started_at, finalized_at, retention_until, total_matched, processed, skipped, errored ON awa.batch_operations FOR EACH ROW WHEN (((old.finalized_at IS NOT NULL) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER end_once BEFORE UPDATE OF spec, expires_at, ended_at, ended_by ON awa.rules FOR EACH ROW WHEN ((old.ended_at IS NOT NULL)) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER enforce_approval BEFORE UPDATE ON awa.batch_operations FOR EACH ROW WHEN ((new.approval IS NOT NULL)) EXECUTE FUNCTION awa.enforce_approval();
-CREATE TRIGGER enforce_failed_workflows BEFORE UPDATE OF total_matched, processed ON awa.batch_operations FOR EACH ROW WHEN (((new.op_kind = 'rerun'::text) AND ((new.spec ->> 'from_step'::text) IS NOT NULL) AND ((new.filter -> 'states'::text) ? 'failed'::text) AND awa.is_older_leader(42))) EXECUTE FUNCTION awa.refuse_older_leader('rerun failed workflows');
-CREATE TRIGGER enforce_trial BEFORE UPDATE OF processed ON awa.batch_operations FOR EACH ROW WHEN ((((new.trial ->> 'state'::text) <> ALL (ARRAY['passed'::text, 'overridden'::text])) AND (new.processed > ((new.trial ->> 'jobs'::text))::integer))) EXECUTE FUNCTION awa.refuse_older_leader('run a trial');
-CREATE TRIGGER enforce_undo_count BEFORE UPDATE OF total_matched ON awa.batch_operations FOR EACH ROW WHEN (((new.undo_of IS NOT NULL) AND (new.total_matched > new.confirmed))) EXECUTE FUNCTION awa.refuse_older_leader('run an undo with a search');
-CREATE TRIGGER enforce_undo_search BEFORE UPDATE OF left_before_scan ON awa.batch_operations FOR EACH ROW WHEN (
-        CASE
-            WHEN (new.undo_of IS NOT NULL) THEN awa.has_unconfirmed_items(new.id)
-            ELSE NULL::boolean
-        END) EXECUTE FUNCTION awa.refuse_older_leader('run an undo with a search');
 CREATE TRIGGER erase_findings AFTER UPDATE OF state ON awa.batch_operations FOR EACH ROW WHEN (((new.op_kind = 'erase'::text) AND (new.finalized_at IS NOT NULL) AND (new.processed > 0))) EXECUTE FUNCTION awa.erase_findings();
 CREATE TRIGGER erase_list AFTER UPDATE OF state, to_erase ON awa.batch_operations FOR EACH ROW WHEN (((new.finalized_at IS NOT NULL) AND ((old.filter -> 'args_in'::text) <> (new.filter -> 'args_in'::text)))) EXECUTE FUNCTION awa.release_list();
 CREATE TRIGGER erase_values BEFORE UPDATE OF state, to_erase ON awa.batch_operations FOR EACH ROW WHEN (((new.finalized_at IS NOT NULL) AND (new.to_erase OR (new.op_kind = 'erase'::text)))) EXECUTE FUNCTION awa.erase_own_values();
 CREATE TRIGGER erase_values BEFORE UPDATE OF ended_at, to_erase ON awa.rules FOR EACH ROW WHEN ((new.ended_at IS NOT NULL)) EXECUTE FUNCTION awa.erase_own_values();
 CREATE TRIGGER explain_older_leader BEFORE UPDATE OF state ON awa.batch_operations FOR EACH ROW WHEN (((new.state = 'failed'::text) AND (new.last_error !~~ '%finish the upgrade%'::text) AND (new.runner_instance IS DISTINCT FROM old.runner_instance))) EXECUTE FUNCTION awa.explain_older_leader();
 CREATE TRIGGER forget_hold BEFORE UPDATE OF state, queue, priority, tags, args, run_at ON awa.deferred_jobs FOR EACH ROW WHEN ((old.held_by IS NOT NULL)) EXECUTE FUNCTION awa.forget_hold();
-CREATE TRIGGER forget_version BEFORE UPDATE OF app ON awa.cron_jobs FOR EACH ROW EXECUTE FUNCTION awa.forget_schedule_version();
 CREATE TRIGGER keep BEFORE DELETE ON awa.batch_operation_events FOR EACH ROW WHEN (((old.at >= awa.audit_horizon()) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER keep BEFORE DELETE ON awa.events FOR EACH ROW WHEN (((old.at >= awa.audit_horizon()) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER keep BEFORE DELETE ON awa.job_changes FOR EACH ROW WHEN (((old.at >= awa.audit_horizon()) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER keep BEFORE DELETE ON awa.rule_events FOR EACH ROW WHEN (((old.at >= awa.audit_horizon()) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
-CREATE TRIGGER keep_halting AFTER DELETE ON awa.finished_jobs FOR EACH ROW WHEN (((old.concurrency_key IS NOT NULL) AND (old.state = 'failed'::text) AND ((old.metadata -> '_awa_sequential'::text) = 'true'::jsonb))) EXECUTE FUNCTION awa.keep_halting();
 CREATE TRIGGER keep_order AFTER INSERT OR DELETE OR UPDATE OF enqueue_shards ON awa.queue_meta FOR EACH ROW EXECUTE FUNCTION awa.keep_order();
 CREATE TRIGGER keep_past AFTER DELETE ON awa.runtimes FOR EACH ROW WHEN (((old.ended_at IS NOT NULL) AND ('worker'::text = ANY (old.roles)))) EXECUTE FUNCTION awa.keep_past_runtime();
 CREATE TRIGGER mark_as_owner BEFORE UPDATE OF to_erase ON awa.batch_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
@@ -3268,6 +3290,7 @@ CREATE TRIGGER note_paces AFTER INSERT ON awa.activity REFERENCING NEW TABLE AS 
 CREATE TRIGGER note_request AFTER INSERT ON awa.batch_operations FOR EACH ROW WHEN (((new.approval ->> 'state'::text) = 'requested'::text)) EXECUTE FUNCTION awa.note_approval();
 CREATE TRIGGER note_rule AFTER INSERT OR UPDATE OF spec, expires_at, ended_at ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.note_rule();
 CREATE TRIGGER note_state AFTER INSERT OR UPDATE OF state ON awa.batch_operations FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.note_state();
+CREATE TRIGGER only_of_operations BEFORE UPDATE OF begins_at, guards_up_to, job_ids ON awa.rules FOR EACH ROW WHEN (((old.guards_up_to IS NULL) OR (new.guards_up_to IS NULL))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER owner_only BEFORE INSERT OR DELETE OR UPDATE OR TRUNCATE ON awa.approval_policies FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER owner_only BEFORE INSERT ON awa.batch_operation_events FOR EACH ROW WHEN (((new.action = ANY (ARRAY['approval_requested'::text, 'approved'::text, 'rejected'::text, 'approval_expired'::text])) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER owner_only BEFORE UPDATE OF approval ON awa.batch_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
@@ -3290,6 +3313,7 @@ CREATE TRIGGER stamp BEFORE INSERT OR UPDATE ON awa.http_sessions FOR EACH ROW E
 CREATE TRIGGER stamp BEFORE INSERT ON awa.job_changes FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_entry();
 CREATE TRIGGER stamp BEFORE INSERT ON awa.rule_events FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_entry();
 CREATE TRIGGER take_list BEFORE INSERT ON awa.batch_operations FOR EACH ROW WHEN ((new.filter ?| '{args_in,ids_in,ids}'::text[])) EXECUTE FUNCTION awa.take_list();
+CREATE TRIGGER time_hold AFTER UPDATE OF state, approval ON awa.batch_operations FOR EACH ROW WHEN ((new.hold_jobs AND new.hold_is_default AND (new.state = ANY (ARRAY['pending'::text, 'paused'::text])))) EXECUTE FUNCTION awa.guard_operation();
 CREATE TRIGGER timeline AFTER INSERT ON awa.approval_policies FOR EACH ROW EXECUTE FUNCTION awa.add_policy_event();
 CREATE TRIGGER timeline AFTER INSERT ON awa.batch_operation_events FOR EACH ROW EXECUTE FUNCTION awa.add_operation_event();
 CREATE TRIGGER timeline AFTER INSERT OR UPDATE OF released_at ON awa.batch_operation_holds FOR EACH ROW EXECUTE FUNCTION awa.add_hold_event();
@@ -3320,6 +3344,8 @@ ALTER TABLE ONLY awa.confirmed_jobs
     ADD CONSTRAINT confirmed_jobs_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.cron_ticks
     ADD CONSTRAINT cron_ticks_name_fkey FOREIGN KEY (name) REFERENCES awa.cron_jobs(name) ON DELETE CASCADE;
+ALTER TABLE ONLY awa.descendant_searches
+    ADD CONSTRAINT descendant_searches_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.dlq_entries
     ADD CONSTRAINT dlq_entries_job_id_fkey FOREIGN KEY (job_id) REFERENCES awa.finished_jobs(job_id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.erased_tasks
@@ -3336,6 +3362,8 @@ ALTER TABLE ONLY awa.operation_notices
     ADD CONSTRAINT operation_notices_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.overtaken_operations
     ADD CONSTRAINT overtaken_operations_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
+ALTER TABLE ONLY awa.reselected_jobs
+    ADD CONSTRAINT reselected_jobs_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.rule_totals
     ADD CONSTRAINT rule_totals_rule_id_fkey FOREIGN KEY (rule_id) REFERENCES awa.rules(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.unchecked_jobs

@@ -544,7 +544,8 @@ class Client:
                 - `max_rows_per_second`: The maximum number of jobs to process per second.
                 - `max_jobs`: The maximum number of jobs to select.
                 - `not_before`: The earliest time to start, with a time zone.
-                - `hold_jobs`: Keep the jobs from starting until the operation reaches them.
+                - `hold_jobs`: Keep the jobs from starting until the operation reaches them. By
+                  default, the kind decides.
                 - `trial`: Try the change on a sample first, such as `{"jobs": 50}`.
                 - `priority`: The priority of the operation itself, from 1 (first) to 4 (last).
 
@@ -636,8 +637,8 @@ class Client:
                 Rules can't select by IDs, states, or fields about ended jobs.
             reason: Why you make this change. The timeline shows this text.
             expires_at: When the rule ends automatically: a time, a duration from now (a timedelta
-                or a text such as "2h"), or "never". The default is 24 hours from now, but "never"
-                for breakers and rules with `per`.
+                or a text such as "2h"), or "never". The default is "never", but 24 hours from now
+                for "move_queue", "set_priority" and "cancel".
             allow_all: Confirm that a missing or empty filter is meant to select every job.
 
         Returns:
@@ -1466,7 +1467,8 @@ class Client:
                 - `max_rows_per_second`: The maximum number of jobs to process per second.
                 - `max_jobs`: The maximum number of jobs to select.
                 - `not_before`: The earliest time to start, with a time zone.
-                - `hold_jobs`: Keep the jobs from starting until the operation reaches them.
+                - `hold_jobs`: Keep the jobs from starting until the operation reaches them. By
+                  default, the kind decides.
                 - `trial`: Try the change on a sample first, such as `{"jobs": 50}`.
 
         Returns:
@@ -2479,7 +2481,8 @@ class Client:
                 - `max_rows_per_second`: The maximum number of jobs to process per second.
                 - `max_jobs`: The maximum number of jobs to select.
                 - `not_before`: The earliest time to start, with a time zone.
-                - `hold_jobs`: Keep the jobs from starting until the operation reaches them.
+                - `hold_jobs`: Keep the jobs from starting until the operation reaches them. By
+                  default, the kind decides.
                 - `trial`: Try the change on a sample first, such as `{"jobs": 50}`.
 
         Returns:
@@ -2694,7 +2697,10 @@ class Client:
                 - `max_jobs`: The maximum number of jobs to select. There is no limit by default.
                 - `not_before`: The earliest time to start, with a time zone. The default is now.
                 - `hold_jobs`: Keep the matching jobs from starting until the operation reaches them
-                  or ends. The default is False. "rerun" and "signal" don't support it.
+                  or ends. Without `max_jobs`, this is the default for "cancel", "dedupe", "erase",
+                  "reschedule", "move_queue", "edit_args", "set_kind" and "set_concurrency". The
+                  default hold waits for an approval and for `not_before`, while True holds the jobs
+                  at once. "rerun" and "signal" don't support it.
                 - `trial`: Make a canary run. With `{"jobs": 50, "min_success": 0.9}`, the operation
                   first changes 50 jobs. It continues if 90% of them complete, and pauses otherwise.
                   There is no trial by default.
@@ -2997,7 +3003,8 @@ class Client:
                 - `max_rows_per_second`: The maximum number of jobs to process per second.
                 - `max_jobs`: The maximum number of jobs to select.
                 - `not_before`: The earliest time to start, with a time zone.
-                - `hold_jobs`: Keep the jobs from starting until the operation reaches them.
+                - `hold_jobs`: Keep the jobs from starting until the operation reaches them. By
+                  default, the kind decides.
                 - `trial`: Try the change on a sample first, such as `{"jobs": 50}`.
                 - `priority`: The priority of the operation itself, from 1 (first) to 4 (last).
 
@@ -3045,8 +3052,8 @@ class Client:
         Returns:
             The operation. Check its `state`, because "failed" and "cancelled" raise no exception.
             `processed` counts the changed jobs, and `skipped` and `errored` count the jobs that it
-            couldn't change or didn't need to. In a fleet, also check `missing`, which lists the
-            databases that never received the operation.
+            couldn't change or didn't need to. In a fleet, it is "failed" while `missing` lists
+            databases that haven't received it.
 
         Raises:
             NotFound: If the operation doesn't exist.

@@ -100,7 +100,7 @@ async def count(
         "plan_token": token,
         "plan_expires_at": token_expires_at,
     }
-    return Tally(summary, change, jobs, totals.counted, changing, totals.grouped.by("state"), why)
+    return Tally(summary, change, jobs, totals.counted, changing, why)
 
 
 async def _totals(conn: Connection, change: Change, jobs: Candidates) -> _Totals:

@@ -22,7 +22,6 @@ class Tally:
     cases: list[Counted]
     changing: list[Row]
     """The groups of the jobs that would change."""
-    by_state: Counts
     why: str | None
     """Why it needs an approval, if the reason depends on the selected jobs."""
 

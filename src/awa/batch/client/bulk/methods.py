@@ -112,15 +112,15 @@ class Bulk(BulkBase[OperationResult, PreviewResult]):
         allow_all: bool = False,
         **options: Unpack[OptionsWithoutReason],
     ) -> OperationResult | PreviewResult:
-        """Cancel the waiting jobs of a search.
+        """Cancel the jobs of a search.
 
-        The jobs end without running. They can be retried later. It selects jobs in these states:
-        scheduled, available, retryable, waiting_external.
+        The jobs don't start again. A running attempt may finish. They can be retried later. It
+        selects jobs in these states: scheduled, available, running, retryable, waiting_external.
 
         Args:
             filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter` or a mapping.
             reason: Stored with each job as its error, and shown in the timeline.
-            running: Also cancel running jobs, which can't be undone.
+            running: End running attempts at once, which can't be undone.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
             **options: Without `preview`, the options of `submit_batch_operation`:
@@ -179,8 +179,9 @@ class Bulk(BulkBase[OperationResult, PreviewResult]):
     ) -> OperationResult | PreviewResult:
         """Cancel the duplicates among the waiting jobs of a search.
 
-        In each group of duplicate jobs, one job is kept and the others are cancelled. It selects
-        jobs in these states: scheduled, available, retryable.
+        In each group of duplicate jobs, one job is kept and the others are cancelled. Jobs whose
+        tags, context or metadata differ are kept apart, unless the search has is:labelled. It
+        selects jobs in these states: scheduled, available, retryable.
 
         Args:
             filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter` or a mapping.
@@ -231,9 +232,9 @@ class Bulk(BulkBase[OperationResult, PreviewResult]):
     ) -> OperationResult | PreviewResult:
         """Delete the failed and cancelled jobs of a search.
 
-        Failed and cancelled jobs are deleted. Their earlier rows and all dead letters remain. It
-        selects jobs in these states: failed, cancelled. For dead letters, use `purge_dlq`. This
-        can't be undone.
+        Failed and cancelled jobs are deleted. Their earlier rows and all dead letters remain. To
+        remove a person's data, use erase. It selects jobs in these states: failed, cancelled. For
+        dead letters, use `purge_dlq`. This can't be undone.
 
         Args:
             filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter` or a mapping.
@@ -346,9 +347,11 @@ class Bulk(BulkBase[OperationResult, PreviewResult]):
         """Delete the jobs of a search in any state, with all data that is kept about them.
 
         The jobs are deleted with their results, older copies and the data that operations and rules
-        keep about them. Running jobs are cancelled first. It selects jobs in these states:
-        scheduled, available, running, completed, retryable, failed, cancelled, waiting_external.
-        This can't be undone.
+        keep about them, and so are the descendants of workflows. Running jobs are cancelled first.
+        Retired schedules that match are removed, but backups, logs and other schedules don't
+        change. The reason is kept, so write no personal data into it. It selects jobs in these
+        states: scheduled, available, running, completed, retryable, failed, cancelled,
+        waiting_external. This can't be undone.
 
         Args:
             filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter` or a mapping.
@@ -787,11 +790,11 @@ class Bulk(BulkBase[OperationResult, PreviewResult]):
         allow_all: bool = False,
         **options: Unpack[OperationOptions],
     ) -> OperationResult | PreviewResult:
-        """Retry the failed and cancelled jobs of a search.
+        """Retry the failed jobs of a search.
 
-        Failed and cancelled jobs run again, and retryable ones run now. Dead letters are skipped.
-        It selects jobs in these states: retryable, failed, cancelled. For dead letters, use
-        `retry_from_dlq`.
+        Failed jobs run again, and retryable ones run now. Dead letters are skipped, and so are
+        cancelled jobs unless the search names that state, their IDs or their operation. It selects
+        jobs in these states: retryable, failed, cancelled. For dead letters, use `retry_from_dlq`.
 
         Args:
             filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter` or a mapping.
