@@ -31,12 +31,12 @@ SELECT nullif(page.until, 'infinity')::text AS until
 -- params: id (the undo), undo_of, after (job id), rows, has_search, and the parameters of the
 --         filter
 WITH page AS MATERIALIZED (
-    SELECT ARRAY(SELECT again.job_id FROM awa.reselected_jobs again
-                  WHERE again.last_step = %(undo_of)s AND again.job_id > %(after)s
-                  ORDER BY again.job_id LIMIT %(rows)s) AS ids
+    SELECT again.ctid AS address, again.job_id FROM awa.reselected_jobs again
+     WHERE again.last_step = %(undo_of)s AND again.job_id + 0 > %(after)s
+     ORDER BY again.job_id + 0 LIMIT %(rows)s
 ), switched AS (
     UPDATE awa.reselected_jobs again SET is_in_force = NOT again.is_in_force, last_step = %(id)s
-     WHERE again.last_step = %(undo_of)s AND again.job_id = ANY ((SELECT ids FROM page)::bigint[])
+     WHERE again.ctid = ANY (ARRAY(SELECT address FROM page))
        AND (NOT %(has_search)s OR EXISTS (
             SELECT FROM (SELECT * FROM awa.job_places k WHERE k.id = again.job_id OFFSET 0) j
              WHERE {filter}))
@@ -45,4 +45,4 @@ WITH page AS MATERIALIZED (
     UPDATE awa.batch_operations o SET reselected = o.reselected + (SELECT count(*) FROM switched)
      WHERE o.id = %(id)s AND EXISTS (SELECT FROM switched)
 )
-SELECT ids[%(rows)s] AS last_id FROM page
+SELECT CASE WHEN count(*) = %(rows)s THEN max(job_id) END AS last_id FROM page

@@ -53,7 +53,9 @@ BEGIN
     WITH settled AS MATERIALIZED (
         SELECT DISTINCT item.job_id, item.before
           FROM awa.last_attempts last
-          JOIN awa.batch_operation_items item USING (operation_id, job_id)
+         CROSS JOIN LATERAL (SELECT * FROM awa.batch_operation_items
+                              WHERE operation_id = p_operation AND job_id = last.job_id
+                             OFFSET 0) item
          WHERE last.job_id = ANY (p_ids) AND last.operation_id = p_operation
            AND item.state = 'pending'
            AND (item.before IS NOT NULL OR last.lane_seq = ANY (p_open_seqs))
@@ -124,13 +126,15 @@ DECLARE
     seqs constant bigint[] := ARRAY(SELECT locked.lane_seq FROM awa.lock_attempts(ids) locked);
     results constant awa.change_result[] := ARRAY(
         SELECT result FROM awa.results_of_last_attempts(p_operation, ids, seqs) result);
+    settled awa.change_result;
 BEGIN
     IF cardinality(results) = 0 THEN RETURN; END IF;
-    UPDATE awa.pending_items item
-       SET state = 'processed', processed_at = clock_timestamp(), before = result.before,
-           lane_id = NULL, lane_seq = NULL, slot = NULL
-      FROM unnest(results) result
-     WHERE item.operation_id = p_operation AND item.job_id = result.job_id;
+    FOREACH settled IN ARRAY results LOOP
+        UPDATE awa.pending_items item
+           SET state = 'processed', processed_at = clock_timestamp(), before = settled.before,
+               lane_id = NULL, lane_seq = NULL, slot = NULL
+         WHERE item.operation_id = p_operation AND item.job_id = settled.job_id;
+    END LOOP;
     INSERT INTO awa.batch_operation_totals AS total (operation_id, outcome, reason, items)
     VALUES (p_operation, 'processed', 'changed', cardinality(results))
     ON CONFLICT (operation_id, outcome, reason) DO UPDATE SET items = total.items + excluded.items;

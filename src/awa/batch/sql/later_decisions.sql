@@ -53,9 +53,13 @@ BEGIN
                       WHERE item.operation_id = p_operation.id
                         AND (item.job_id IN (SELECT unnest(p_ids))) IS TRUE;
     ELSE
-        RETURN QUERY SELECT * FROM awa.batch_operation_items item
-                      WHERE item.operation_id = p_operation.id AND item.job_id = ANY (p_ids)
-                      ORDER BY item.job_id;
+        -- With `= ANY` and outdated statistics, each item would be compared with all jobs.
+        RETURN QUERY
+        SELECT item.*
+          FROM (SELECT DISTINCT unnest(p_ids) AS id ORDER BY id) job
+         CROSS JOIN LATERAL (SELECT * FROM awa.batch_operation_items
+                              WHERE operation_id = p_operation.id AND job_id = job.id
+                             OFFSET 0) item;
     END IF;
 END $$;
 
@@ -114,7 +118,7 @@ END $$;
 
 -- Returns a row if the undo of an item would restart a job that was cancelled again since. An undo
 -- and its preview both use it. It is inlined.
--- index: job_changes primary key
+-- index: the indexes of awa.repeated_cancellations
 -- params: the job; `before`, the lane and the time of its item
 CREATE OR REPLACE FUNCTION awa.cancelled_again_since(p_id bigint, p_before jsonb, p_lane int,
                                                      p_at timestamptz) RETURNS SETOF bigint
@@ -122,7 +126,8 @@ LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT again.job_id FROM awa.repeated_cancellations() again
      WHERE again.job_id = p_id AND again.at > p_at
        -- An item without a lane has ended its job, unless the job had ended before.
-       AND p_lane IS NULL AND p_before ->> 'state' NOT IN ('failed', 'cancelled', 'running');
+       AND p_lane IS NULL AND p_before ->> 'state' NOT IN ('failed', 'cancelled', 'running')
+    OFFSET 0;  -- a join would read all repeated cancellations for each item
 END;
 
 -- Returns the failed workflows among the given jobs whose retry would restart a descendant that
@@ -257,12 +262,13 @@ BEGIN
     ELSIF operation.undo_of IS NOT NULL THEN
         RETURN QUERY
         SELECT DISTINCT item.job_id, 'cancelled_again'
-          FROM awa.batch_operation_items item,
+          FROM (SELECT DISTINCT again.job_id FROM awa.repeated_cancellations() again
+                 WHERE again.job_id = ANY (p_ids)) repeated
+         CROSS JOIN LATERAL (SELECT * FROM awa.batch_operation_items own
+                              WHERE own.operation_id = operation.undo_of
+                                AND own.job_id = repeated.job_id OFFSET 0) item,
                awa.cancelled_again_since(item.job_id, item.before, item.lane_id, item.processed_at)
-         WHERE item.operation_id = operation.undo_of
-           AND item.job_id = ANY (ARRAY(SELECT again.job_id FROM awa.repeated_cancellations() again
-                                         WHERE again.job_id = ANY (p_ids)))
-           AND (SELECT job.state FROM awa.finished_jobs job WHERE job.job_id = item.job_id)
+         WHERE (SELECT job.state FROM awa.finished_jobs job WHERE job.job_id = item.job_id)
                = 'cancelled';
     END IF;
 END $$;

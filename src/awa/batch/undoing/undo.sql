@@ -131,7 +131,7 @@ SELECT e.op_kind, e.spec, range_agg(int8range(j.id, j.id + 1))::text AS ids
 
 -- name: later_cancellations
 -- Returns the operations that keep an operation's jobs from being restored, the newest first.
--- index: reselected_jobs, batch_operation_items and finished_jobs primary keys
+-- index: reselected_jobs_by_operation; batch_operation_items and finished_jobs primary keys
 -- bound: the jobs that later cancellations have selected again
 -- params: id, among (job ids; null: any), limit
 SELECT step.id, step.submitted_by, count(*) AS jobs

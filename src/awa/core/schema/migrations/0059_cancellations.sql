@@ -17,10 +17,11 @@ CREATE TABLE awa.reselected_jobs (
     at timestamptz NOT NULL DEFAULT clock_timestamp(),
     last_step uuid NOT NULL,
     is_in_force boolean NOT NULL DEFAULT true,
-    PRIMARY KEY (operation_id, job_id)
+    CONSTRAINT reselected_jobs_by_job PRIMARY KEY (job_id, operation_id)
 );
-CREATE INDEX reselected_jobs_by_job ON awa.reselected_jobs (job_id);
-CREATE INDEX reselected_jobs_by_step ON awa.reselected_jobs (last_step, job_id);
+CREATE INDEX reselected_jobs_by_operation ON awa.reselected_jobs (operation_id);
+-- With a plain job_id and outdated statistics, the look-up of a job would read this whole index.
+CREATE INDEX reselected_jobs_by_step ON awa.reselected_jobs (last_step, (job_id + 0));
 
 -- The processed jobs whose attempt hadn't ended, and the rows that the operation has added to
 -- awa.reselected_jobs or switched there.

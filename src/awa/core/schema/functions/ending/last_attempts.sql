@@ -12,7 +12,7 @@ DECLARE
     was_in_bulk constant text := current_setting('awa.in_bulk', true);
     decision record;
     waiting record;
-    cancelled awa.change_result[];
+    result record;
     ids bigint[] := '{}';
 BEGIN
     PERFORM set_config('awa.in_bulk', 'on', true);  -- see awa.report_failed_children
@@ -22,20 +22,22 @@ BEGIN
     LOOP
         SELECT * INTO waiting FROM awa.lock_waiting_set(decision.ids);
         CONTINUE WHEN waiting.ids = '{}';
-        cancelled := ARRAY(SELECT result FROM awa.cancel_many(
-            waiting.ids, waiting.lanes, waiting.seqs, waiting.slots, decision.reason) result);
-        UPDATE awa.batch_operation_items item
-           SET before = result.before,
-               processed_at = CASE item.state WHEN 'processed' THEN clock_timestamp() END
-          FROM unnest(cancelled) result
-         WHERE item.operation_id = decision.operation_id AND item.job_id = result.job_id;
+        FOR result IN SELECT * FROM awa.cancel_many(waiting.ids, waiting.lanes, waiting.seqs,
+                                                    waiting.slots, decision.reason)
+        LOOP
+            -- One by one, because a join may read all items if the statistics are outdated.
+            UPDATE awa.batch_operation_items item
+               SET before = result.before,
+                   processed_at = CASE item.state WHEN 'processed' THEN clock_timestamp() END
+             WHERE item.operation_id = decision.operation_id AND item.job_id = result.job_id;
+        END LOOP;
         ids := ids || waiting.ids;
     END LOOP;
     PERFORM set_config('awa.in_bulk', coalesce(was_in_bulk, ''), true);
     -- A second cancellation during the attempt must remain the later one.
     UPDATE awa.reselected_jobs again SET at = clock_timestamp()
       FROM awa.last_attempts last
-     WHERE last.lane_seq = ANY (p_seqs) AND last.job_id = ANY (ids)
+     WHERE last.lane_seq = ANY (p_seqs) AND again.job_id = ANY (ids)
        AND again.job_id = last.job_id AND again.at > last.decided_at;
     RETURN ARRAY(SELECT last.lane_seq FROM awa.last_attempts last
                   WHERE last.lane_seq = ANY (p_seqs) AND last.job_id = ANY (ids));
