@@ -62,7 +62,7 @@ async def raced(conn, runner):
     plan = await token(conn, "cancel", {})
     await add_jobs(conn, 2)
     completes, fails, _ = await world.claim(limit=3)
-    operation = await submit(conn, "cancel", WORK, {}, reason="partner is down", **plan)
+    operation = await submit(conn, "cancel", WORK, {}, hold_jobs=False, **plan)
     await scanned(conn, runner, operation)
     await world.finish([completes])
     await world.finish([fails], "retried", delay_s=600.0)
@@ -72,26 +72,44 @@ async def raced(conn, runner):
 
 async def test_every_previewed_job_is_accounted_for(raced):
     counts = [raced[name] for name in ("previewed", "left_before_scan", "processed", "skipped")]
-    assert counts == [10, 3, 6, 1]
-    assert raced["remaining"] == {"running": 2, "retryable": 1}
+    assert counts == [10, 0, 9, 1]
+    assert (raced["still_running"], raced["remaining"]) == (2, {})
 
 
-async def test_offered_command_changes_the_remaining_jobs(raced, conn, runner, awa):
+@pytest.fixture
+async def limited(conn, runner):
+    """A cancellation of ten jobs, whose limit leaves three. One of those runs."""
+    world = await World.on(conn)
+    await add_jobs(conn, 10, args={"order": 7, "password": "hunter22"})
+    await world.claim(limit=1)
+    plan = await token(conn, "cancel", {})
+    await add_jobs(conn, 2)
+    return await operate(
+        conn, runner, "cancel", {}, WORK, reason="partner is down", max_jobs=7, **plan
+    )
+
+
+async def test_continuation_of_a_cancellation_lets_attempts_finish(limited, conn, runner):
+    rest = await ended(conn, runner, await submit_continuation(conn, limited["id"]))
+    assert (rest["spec"], rest["processed"], rest["still_running"]) == ({}, 3, 1)
+
+
+async def test_offered_command_changes_the_remaining_jobs(limited, conn, runner, awa):
     async def output(*words):
         return (await asyncio.to_thread(awa, *words)).out
 
     assert (await output("bulk", "list")).split()[-4:] == ["kind:work", "partner", "is", "down"]
-    items = await output("bulk", "items", str(raced["id"]))
+    items = await output("bulk", "items", str(limited["id"]))
     assert ("work" in items, "order" in items) == (True, True)
-    shown = await output("bulk", "show", str(raced["id"]))
+    shown = await output("bulk", "show", str(limited["id"]))
     assert "3 jobs still" in shown
     await output(*shlex.split(shown.rpartition(": awa ")[2]), "--yes")
     await run_to_end(runner)
-    assert await jobs_by(conn, "state") == {"cancelled": 9, "completed": 1, "available": 2}
+    assert await jobs_by(conn, "state") == {"cancelled": 9, "running": 1, "available": 2}
 
 
-async def test_page_links_to_a_preview_of_the_remaining_jobs(raced, console):
-    page = await console.get(f"/operations/{raced['id']}")
+async def test_page_links_to_a_preview_of_the_remaining_jobs(limited, console):
+    page = await console.get(f"/operations/{limited['id']}")
     assert ("order" in page.text, "hunter22" in page.text) == (True, False)
     (link,) = (a for a in page.all("a") if a.text.startswith("Cancel the remaining jobs"))
     assert "Cancel 3 jobs" in (await console.follow(link.attributes["href"])).text

@@ -70,7 +70,7 @@ class UndoSummary(TypedDict):
     state: str
     total_matched: int | None
     processed: int
-    reselected: int
+    reselected: NotRequired[int]
     without: NotRequired[list[str]]
 
 

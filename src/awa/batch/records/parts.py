@@ -226,7 +226,8 @@ def _state(parts: Iterable[Mapping[str, Any]], missing: list[str]) -> Any:
 
 def _combined(rows: list[Row]) -> Row:
     first = min(rows, key=lambda row: STATE_ORDER.index(row["state"]))
-    return first | {column: total(rows, column) for column in _COUNTS if column in first}
+    counts = [column for column in _COUNTS if any(column in row for row in rows)]
+    return first | {column: total(rows, column) for column in counts}
 
 
 def total(rows: Iterable[Mapping[str, Any]], column: str) -> Any:

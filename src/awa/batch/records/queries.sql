@@ -30,11 +30,13 @@ SELECT o.*, o.total_matched - o.processed - o.skipped - o.errored AS pending,
                            FROM awa.batch_operation_totals WHERE operation_id = o.id
                           GROUP BY outcome) t),
                 jsonb_build_object()) AS totals,
-       coalesce((SELECT jsonb_agg(jsonb_build_object('id', u.id, 'state', u.state, 'total_matched',
-                                                     u.total_matched,
-                                                     'processed', u.processed,
-                                                     'reselected', u.reselected)
-                                                         ORDER BY u.submitted_at, u.id)
+       coalesce((SELECT jsonb_agg(
+                            jsonb_build_object('id', u.id, 'state', u.state,
+                                               'processed', u.processed,
+                                               'total_matched', u.total_matched)
+                            || jsonb_strip_nulls(jsonb_build_object('reselected',
+                                                                    nullif(u.reselected, 0)))
+                            ORDER BY u.submitted_at, u.id)
                    FROM awa.batch_operations u WHERE u.undo_of = o.id),
                 jsonb_build_array()) AS undos
   FROM awa.batch_operations o

@@ -78,7 +78,7 @@ def check_undoable(operation: Operation, undos: Sequence[UndoSummary]) -> None:
             "wait until that has ended",
             active[-1],
         )
-    undone = sum(undo["processed"] + undo["reselected"] for undo in undos)
+    undone = sum(undo["processed"] + undo.get("reselected", 0) for undo in undos)
     if undos and undone >= operation["processed"] + operation["reselected"]:
         raise _refused(
             operation,
