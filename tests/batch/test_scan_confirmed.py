@@ -66,23 +66,24 @@ async def scanned(conn, runner, operation):
 @pytest.mark.parametrize(
     ("kind", "spec", "where", "changed", "later"),
     [
-        ("cancel", {}, LISTED, 5, 3),
+        ("cancel", {}, LISTED, 6, 3),
         ("move_queue", {"queue": "new"}, OF_ACME | {"queue": "default"}, 5, 3),
         ("add_tags", {"tags": ["a"]}, {"args_match": "$.tenant == 7"}, 5, 3),
         ("edit_args", {"set": {"tenant": 9}}, LISTED | {"priority": 2}, 5, 3),
-        ("cancel", {}, OF_ACME | {"state": "available"}, 3, 1),
+        ("cancel", {}, OF_ACME | {"state": "available"}, 4, 1),
     ],
 )
 async def test_final_report_counts_the_jobs_that_were_left_out(
     *, conn, runner, world, acme, either_way, kind, spec, where, changed, later
 ):
-    operation = await confirm(conn, where, kind, spec)
+    operation = await confirm(conn, where, kind, spec, hold_jobs=False)
     await add_jobs(conn, 1, args=ACME)
     await add_scheduled(conn, 2, args=ACME)
     await scanned(conn, runner, operation)
     await world.claim(1, "default")
     await add_jobs(conn, 10, args=ACME)  # newer than the scan
-    assert await result_of(conn, runner, operation) == (changed, later, 1, {"running": 1})
+    remaining = {} if kind == "cancel" else {"running": 1}  # which gets no further attempt
+    assert await result_of(conn, runner, operation) == (changed, later, 1, remaining)
 
 
 async def test_job_that_starts_before_the_scan_remains_for_a_continuation(

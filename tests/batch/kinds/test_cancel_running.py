@@ -69,3 +69,16 @@ async def test_filter_for_running_jobs_requires_their_confirmation(conn: Conn) -
         await submit(conn, "cancel", {"state": "running"}, {})
     assert refused.value.fields[0].field == "state"
     assert '"running": true' in (refused.value.hint or "")
+
+
+async def test_scan_that_was_stored_in_the_phase_of_running_jobs_finds_all(conn, runner):
+    world = await World.on(conn)
+    await add_jobs(conn, 5)
+    await world.claim(limit=2)
+    operation = await submit(conn, "cancel", WORK, RUNNING, hold_jobs=False)
+    assert await runner.step()
+    await conn.execute(
+        """UPDATE awa.batch_operations SET cursor = cursor || '{"phase": "running"}'"""
+    )
+    await run_to_end(runner)
+    assert (await check_sums(conn, operation["id"]))["processed"] == 5

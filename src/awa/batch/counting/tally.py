@@ -5,7 +5,7 @@ from typing import Any, Final, Self, cast
 
 from awa.batch.consequences.change import Change
 from awa.batch.rows import Preview
-from awa.batch.selecting.candidates import Candidates, Counts
+from awa.batch.selecting.candidates import Candidates
 from awa.batch.selecting.consequence_counts import Counted
 from awa.core.db.run import Row
 

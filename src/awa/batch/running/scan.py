@@ -254,7 +254,9 @@ class Scan:
     async def _next_phase(self, cursor: Cursor, last_page: ScannedPage) -> Cursor | None:
         """Return the first cursor of the next phase, or None after the last phase."""
         phases = (*self._phases, "ruled") if "since" in self._phases else self._phases
-        following = phases[phases.index(cursor["phase"]) + 1 :]
+        # A stored cursor can have a phase that this scan lacks. All phases then follow it.
+        done = phases.index(cursor["phase"]) + 1 if cursor["phase"] in phases else 0
+        following = phases[done:]
         if not following or (following[0] == "ruled" and not await self._held_ids(0)):
             return None
         begun = {"phase": following[0], "seen": cursor["seen"]}
