@@ -95,7 +95,7 @@ async def test_console_leaves_out_cancelled_jobs_and_can_select_them(console, wo
     await fail(world, 2, "no", "failed")
     await world.cancel(await world.enqueue(3))
     page = await console.get(NEW, q="queue:default", op_kind="retry", check="1")
-    selected = await console.follow(link(page.one(id="left-out"), "Change only these jobs"))
+    selected = await console.follow(link(page.one(id="left-out"), "Change these jobs anyway"))
     assert selected.says("3 jobs will be retried")
     await console.send(page, NEW)
     await run_to_end(runner)
@@ -109,7 +109,7 @@ async def test_skipped_jobs_are_left_out_and_can_be_selected(console, conn, runn
     assert page.says("0 jobs will be retried")
     left_out = page.one(id="left-out")
     assert "2 jobs" in left_out.text
-    selected = await console.follow(link(left_out, "Change only these jobs"))
+    selected = await console.follow(link(left_out, "Change these jobs anyway"))
     assert selected.says("2 jobs will be retried")
 
 

@@ -67,6 +67,12 @@ async def test_command_holds_the_jobs_as_its_kind_and_options_say(
     assert len(await claim_jobs(conn, "default", 3)) == (0 if is_held else 3)
 
 
+@pytest.mark.parametrize(("options", "is_warned"), [("--not-before 2h", True), ("", False)])
+async def test_command_says_if_the_hold_begins_later(served, awa, options, is_warned):
+    result = await asyncio.to_thread(awa, *f"bulk cancel kind:work --yes {options}".split())
+    assert ("--hold-jobs" in result.out + result.err) is is_warned
+
+
 @pytest.mark.parametrize(
     ("form", "choice"),
     [

@@ -17,6 +17,7 @@ from awa.batch.kinds import KINDS
 from awa.batch.previewing.preview import preview
 from awa.batch.undoing.undo import preview_undo
 from awa.core.engine.inserting.task_keys import declare_tasks
+from awa.core.errors import ValidationError
 from awa.core.query.advising import remarks
 from awa.core.query.redaction.masking import Mask, hidden_from_filters
 from awa.testing import use_database
@@ -239,10 +240,11 @@ async def test_preview_suggests_the_path_of_a_django_argument(project, conn, is_
         ("edit_args", {"remove": ["priority"]}, "kwargs.priority"),
         ("edit_args", {"remove": ["order"]}, "kwargs.order"),
         ("edit_args", {"rename": {"@order": "pk"}}, "kwargs.pk"),
-        ("dedupe", {"per": "arg:order"}, "arg:kwargs.order"),
         ("dedupe", {"per": "arg:priority"}, "arg:kwargs.priority"),
     ]:
         assert f"Did you mean {path}?" in await warnings(project, kind, spec), spec
+    with pytest.raises(ValidationError, match=r"they have arg:kwargs\.order"):
+        await warnings(project, "dedupe", {"per": "arg:order"})
 
 
 @for_types(DjangoTasks)

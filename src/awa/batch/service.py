@@ -245,7 +245,7 @@ async def with_calls(target: Target, items: Sequence[Item]) -> list[Row]:
 
 def is_followed(operation: Operation) -> bool:
     """Return whether the jobs can run after the operation, so that their results are shown."""
-    return operation["op_kind"] not in KINDS_WITHOUT_RUNS
+    return operation["op_kind"] not in KINDS_WITHOUT_RUNS or operation["still_running"] > 0
 
 
 async def fates(target: Target, operation: Operation, unretried: str = "failed") -> Since:

@@ -159,8 +159,8 @@ def not_changed(operation: Operation) -> list[str]:
         )
     if running := operation.get("still_running"):
         sentences.append(
-            f"{number_of_jobs(running)} of the cancelled ones had begun an attempt. It may still "
-            "complete, but no other follows."
+            f"{number_of_jobs(running)} of the cancelled ones had begun an attempt, which may "
+            "complete. No other attempt follows."
         )
     if reselected := operation.get("reselected"):
         jobs = f"{number_of_jobs(reselected)} that another operation had already cancelled"
@@ -273,8 +273,8 @@ def pace(operation: Operation) -> str:
 def prefetched(jobs: int) -> str:
     """Return the sentence about the jobs that a hold may take back from workers."""
     return (
-        f"Up to {quantity(jobs, 'more job')} can be changed, because the hold takes back the jobs "
-        "that workers have claimed but not started."
+        f"Up to {quantity(jobs, 'more job')} can be changed, because the hold takes back the "
+        "claimed jobs that haven't started. Those that run stay unchanged, also in later attempts."
     )
 
 

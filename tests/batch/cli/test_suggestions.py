@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from awa.apps.commands import bench
+from awa.batch.kinds import other_states
 from awa.batch.previewing.outline import outline
 from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
@@ -276,3 +277,8 @@ async def test_ended_rule_suggests_undoing_only_its_jobs(
     there = f"--database-url {shlex.quote(database_url)}"
     texts = {name: await printed(f"{there} rule {name} {rule}") for name in ("end", "show")}
     await follow(texts[verb], "To undo that", source="rules/render.py", changes=meant)
+
+
+@pytest.mark.parametrize("kind", ["cancel", "retry_from_dlq"])
+def test_advice_neither_deletes_nor_restarts_cancelled_jobs(kind):
+    assert "awa job list" in other_states.warning(kind, {"kind": "k"}, {"cancelled": 2})

@@ -1,5 +1,6 @@
 """A job that runs during its cancellation may finish its attempt, but gets no other."""
 
+import asyncio
 from datetime import timedelta
 
 import pytest
@@ -188,3 +189,14 @@ async def test_decision_outlasts_a_purge_and_is_deleted_after_the_attempt(conn, 
     assert await end(world, job, "retried") == {job.job_id: "cancelled"}
     await retention.delete_expired(conn)
     assert await value(conn, "SELECT count(*) FROM awa.last_attempts") == 0
+
+
+async def test_report_shows_a_long_attempt_that_has_completed(conn, runner, world, awa, console):
+    await add_jobs(conn, 3)
+    running = await world.claim(limit=1)
+    done = await operate(conn, runner, "cancel", {}, WORK, hold_jobs=False)
+    await world.finish(running)
+    report = (await asyncio.to_thread(awa, "bulk", "show", str(done["id"]))).out
+    assert "1 completed" in report
+    assert "2 cancelled" in report
+    assert (await console.get(f"/operations/{done['id']}")).says("Completed 1")

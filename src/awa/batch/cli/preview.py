@@ -57,7 +57,7 @@ def _outline_sections(lead: Outline) -> list[list[RenderableType]]:
         breakdown_lines(lead.breakdown),
         _comparison(lead.facts),
         [Text(remark.text) for remark in lead.remarks],
-        _notes("Left out:", lead.left_out, "To change only these jobs", ""),
+        _notes("Left out:", lead.left_out, "To change these jobs anyway", ""),
         _notes("Warnings:", lead.warnings, "To leave these jobs out", "yellow"),
     ]
 

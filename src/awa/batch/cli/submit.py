@@ -25,6 +25,7 @@ from awa.batch.gates.trial import new_trial
 from awa.batch.kinds.base import KINDS
 from awa.batch.previewing import preview as previews
 from awa.batch.previewing.outline import leaving_out, with_fixed_search
+from awa.batch.records import held_jobs
 from awa.batch.records.short_ids import short
 from awa.batch.rows import Consequence, Operation, Preview
 from awa.batch.selecting.plan import Count, ParsedOperation
@@ -319,6 +320,8 @@ async def _submit_confirmed(
 async def _report(session: Session, row: Operation, flags: Flags) -> None:
     out = session.out
     out.warn(unconfirmed_warning(row.get("unconfirmed", [])))
+    if when := held_jobs.beginning(row):
+        out.warn([f"Its jobs are only held {when}. With --hold-jobs, they are held at once."])
     submitted = f"Submitted as {row['id']}."
     if approval.is_requested(row["approval"]):
         submitted += f"\n{approval.in_words(row['approval'])}"

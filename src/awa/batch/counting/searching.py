@@ -9,7 +9,7 @@ from awa.batch.counting.count import count
 from awa.batch.counting.tally import Tally
 from awa.batch.kinds.base import Kind
 from awa.batch.rows import FilterCost, Unmatched
-from awa.batch.selecting import prefetched, queue_limits, unchecked
+from awa.batch.selecting import compared_keys, prefetched, queue_limits, unchecked
 from awa.batch.selecting.candidates import Candidates, candidates, matching
 from awa.batch.selecting.plan import ParsedOperation
 from awa.core.db.run import Connection
@@ -70,6 +70,7 @@ async def count_selection(
     operation, among = selection.operation, selection.among
     spec = operation.spec
     await queue_limits.check(conn, spec, operation.filter, is_rule=rule is not None)
+    await compared_keys.check(conn, spec, operation.filter)
     ineligible = left_out.LeftOut(conn, spec, operation.filter, among)
     counted = await count(
         conn,

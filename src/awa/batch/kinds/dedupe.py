@@ -74,7 +74,8 @@ class Dedupe(Kind):
         return spec
 
     @property
-    def _path(self) -> str:
+    def path(self) -> str:
+        """`per` as the operator has written it."""
         return self.per.removeprefix(_NESTED)
 
     def params(self) -> dict[str, Any]:
@@ -87,7 +88,7 @@ class Dedupe(Kind):
     def preview_params(self) -> dict[str, Any]:
         """Compare no hidden values, because a duplicate would confirm a guess."""
         mask = hidden_from_filters.get()
-        names_secret = is_hidden(self._path, mask) or may_name_hidden_key(self.per, mask)
+        names_secret = is_hidden(self.path, mask) or may_name_hidden_key(self.per, mask)
         if names_secret or (self.per == ALL_ARGS and mask.names):
             raise Forbidden(
                 "only admins can compare hidden values",
@@ -98,7 +99,7 @@ class Dedupe(Kind):
         return self.params() | {"compares_args": not mask.names}
 
     def target(self) -> str:
-        same = "arguments" if self.per == ALL_ARGS else self._path
+        same = "arguments" if self.per == ALL_ARGS else self.path
         return f"in favour of the {self.keep or 'oldest'} job with the same {same}"
 
     async def findings(self, read: Read) -> list[str]:
@@ -109,7 +110,7 @@ class Dedupe(Kind):
             "lacking": "This leaves out {jobs} without a value for {per}.",
         }
         warnings = [
-            text.format(jobs=number_of_jobs(counts[name]), per=self._path)
+            text.format(jobs=number_of_jobs(counts[name]), per=self.path)
             for name, text in sentences.items()
             if counts[name]
         ]

@@ -82,6 +82,20 @@ SELECT j.id FROM {jobs} j
  LIMIT 1
 
 
+-- name: keys_instead_of_per
+-- Returns the keys of some matching jobs that resemble `per`, if no matching job has a value for it.
+-- index: the indexes of {jobs} and of awa.keys_of_jobs
+-- bound: up to the first job with a value; the keys of `examples` jobs
+-- params: per, path (`per` without a mark), examples, and the parameters of the filter
+SELECT k.name
+  FROM awa.keys_of_jobs(ARRAY(SELECT j.id FROM {jobs} j WHERE {filter} LIMIT %(examples)s)) k
+ WHERE awa.is_similar_key(%(path)s, k.name) AND NOT awa.is_internal_path(k.name)
+   AND NOT EXISTS (
+       SELECT FROM (SELECT j.tags, j.args, j.metadata FROM {jobs} j WHERE {filter} OFFSET 0) m
+        WHERE awa.compared_value(%(per)s::text, m.tags, m.args, m.metadata) IS NOT NULL)
+ ORDER BY k.jobs DESC, k.name
+
+
 -- name: sample_duplicates
 -- As selecting/sample, with the id of the job that is kept in the place of each.
 SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS args, k.tags,

@@ -38,14 +38,16 @@ _TO_STOP: Final = {
     "dead_letter": _Command("bulk discard", "--dead-letters only"),
 }
 _TO_RUN: Final = {
-    **dict.fromkeys(("failed", "cancelled", "retryable"), _Command("bulk retry")),
+    **dict.fromkeys(("failed", "retryable"), _Command("bulk retry")),
     "scheduled": _Command("bulk reschedule", "--run-at now"),
     "completed": _Command("bulk rerun"),
     "dead_letter": _Command("bulk retry", "--dead-letters only"),
 }
 # The other kinds, such as a move or a signal, don't show that the operator wants either.
 _BY_KIND: Final = {
-    **dict.fromkeys(("cancel", "discard", "purge_dlq"), _TO_STOP),
+    **dict.fromkeys(("discard", "purge_dlq"), _TO_STOP),
+    # Discarding cancelled jobs would make the undo of their cancellation impossible.
+    "cancel": {state: command for state, command in _TO_STOP.items() if state != "cancelled"},
     **dict.fromkeys(("retry", "retry_from_dlq"), _TO_RUN),
     # A retry can't replace a rerun, because a workflow would keep the results of its steps.
     "rerun": {"scheduled": _TO_RUN["scheduled"]},

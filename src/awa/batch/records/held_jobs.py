@@ -76,7 +76,8 @@ async def _count(conn: Connection, operation: BatchOperation) -> int:
 
 def beginning(operation: Operation) -> str | None:
     """Return from when on an active operation will hold its jobs. None if it does so already."""
-    if not operation["hold_is_default"] or operation["started_at"] is not None:
+    is_default_hold = operation["hold_jobs"] and operation["hold_is_default"]
+    if not is_default_hold or operation["started_at"] is not None:
         return None
     if approval.is_requested(operation["approval"]):
         return "once it is approved"

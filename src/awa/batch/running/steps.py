@@ -29,7 +29,7 @@ from awa.batch.running.chunk import ChunkDone, first_pending, give_up_on, run_ch
 from awa.batch.running.order import Neighbours
 from awa.batch.running.scan import Scan
 from awa.batch.running.time_shares import TimeShares
-from awa.batch.selecting import missing_step, queue_limits
+from awa.batch.selecting import compared_keys, missing_step, queue_limits
 from awa.batch.selecting.candidates import candidates
 from awa.batch.selecting.plan import ParsedOperation
 from awa.batch.submitting import holding
@@ -160,6 +160,7 @@ async def begin(conn: Connection, operation: BatchOperation, context: StepContex
         return
     try:  # SQL doesn't check this, and the limits or the workers may have changed since
         await queue_limits.check(conn, parsed.spec, parsed.filter)
+        await compared_keys.check(conn, parsed.spec, parsed.filter)
     except ValidationError as problem:
         await context.fail(conn, operation, f"{problem.message}; {problem.hint}")
         return

@@ -29,7 +29,7 @@ from awa.batch.kinds.cancel import Cancel
 from awa.batch.operation import SubmitOptions
 from awa.batch.overlapping import rivals
 from awa.batch.records import read
-from awa.batch.selecting import plan, prefetched, queue_limits
+from awa.batch.selecting import compared_keys, plan, prefetched, queue_limits
 from awa.batch.selecting.candidates import Candidates, candidates, count_of
 from awa.batch.selecting.plan import Bound, Count, ParsedOperation, Plan, PlanSubject
 from awa.batch.selecting.time_limits import PREVIEW_MAX_MS
@@ -100,6 +100,7 @@ async def submission_of(
     for predicate in operation.filter.predicates:
         await run.value(conn, "awa.json_predicate", {"text": predicate})
     await queue_limits.check(conn, operation.spec, operation.filter)
+    await compared_keys.check(conn, operation.spec, operation.filter)
     jobs = candidates(operation.spec, operation.filter)
     return Submission(operation.subject, jobs, options, params)
 

@@ -271,9 +271,10 @@ def _held(
 def _waits(operation: Operation) -> str:
     passes = (operation.get("cursor") or {}).get("pass", 1)
     if passes > 1:
+        running = "are running, or that " if operation["op_kind"] == "cancel" else ""
         return (
-            "Waiting for jobs that other transactions have locked. It retries every few seconds "
-            f"(pass {passes})."
+            f"Waiting for jobs that {running}other transactions have locked. It retries every few "
+            f"seconds (pass {passes})."
         )
     return "Slowed down, because the database was busy (a lock or a timeout)."
 
