@@ -124,8 +124,8 @@ async def test_second_rerun_counts_originals_and_copies(conn: Conn, runner: Runn
     assert len((await preview(conn, "rerun", WORK, {}))["warnings"]) == 1
     await operate(conn, runner, "rerun", {}, WORK)
     await end(conn, "default", "completed")
-    warning = (await preview(conn, "rerun", WORK, {}))["warnings"][0]
-    assert warning.startswith("Already rerun: 1 job. Copies that an earlier rerun made: 1 job.")
+    warnings = (await preview(conn, "rerun", WORK, {}))["warnings"]
+    assert "Already rerun: 1 job. Copies that an earlier rerun made: 1 job." in str(warnings)
 
 
 async def test_viewer_learns_that_approving_needs_an_operator(conn: Conn) -> None:

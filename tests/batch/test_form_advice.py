@@ -48,15 +48,16 @@ async def test_retry_goes_on_to_the_dead_letters(console: Visitor, world: World)
 
 
 @pytest.mark.parametrize("q", ["kind:k", "state:running"])
-async def test_cancel_offers_to_include_running_jobs(
+async def test_cancel_of_only_running_jobs_needs_a_choice(
     console: Visitor, world: World, q: str
 ) -> None:
     await world.enqueue()
     await world.claim()
     page = await console.get(NEW, q=q, op_kind="cancel", check="1")
     assert not page.says("These changes apply")
-    included = await console.get(link(page, "Include the running jobs"))
-    assert included.says("1 job will be cancelled")
+    assert page.says("1 job will be cancelled") is (q == "kind:k")
+    chosen = await console.get(NEW, q=q, op_kind="cancel", check="1", **{"cancel.running": "true"})
+    assert chosen.says("1 job will be cancelled")
 
 
 @pytest.mark.parametrize("op_kind", ["reschedule", "retry_from_dlq"])

@@ -44,7 +44,8 @@ async def job_id(conn):
 
 async def stalled_change(conn, runner, field):
     kind = "move_queue" if field == "queue" else "set_priority"
-    return await stalled(conn, runner, kind, WORK, {field: EARLIER[field]}, state="running")
+    spec = {field: EARLIER[field]}
+    return await stalled(conn, runner, kind, WORK, spec, state="running", hold_jobs=False)
 
 
 async def make_dead_letter(client, world):

@@ -90,9 +90,10 @@ async def test_unmatched_ids_are_reported(conn: Conn, runner: Runner, is_stored:
     if is_stored:
         stored = {"path": "", "values": Jsonb(given["ids"])}
         given = {"ids_in": await run.value(conn, "awa.store_list", stored)}
+    spec = {"priority": 1}
     report = {"path": None, "no_job": ["999"], "not_eligible": [str(running)], "unchecked": []}
-    assert (await preview(conn, "cancel", given, {}))["unmatched"] == report
-    done = await operate(conn, runner, "cancel", {}, given)
+    assert (await preview(conn, "set_priority", given, spec))["unmatched"] == report
+    done = await operate(conn, runner, "set_priority", spec, given)
     assert (done["processed"], await list_reports.of_operation(conn, done["id"])) == (1, report)
 
 

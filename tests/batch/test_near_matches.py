@@ -74,7 +74,8 @@ async def test_values_that_resemble_no_unselected_job_stop_nothing(conn: Conn) -
     await claim_jobs(conn, "default", 2)
     given = listing("ada", "ADA", "AB", "!", "Bo Ek", "9,999", "none")
     assert (await submit(conn, "cancel", given, {}))["state"] == "pending"
-    assert (await preview(conn, "cancel", given, {}))["unmatched"]["not_eligible"] == ["ada", "AB"]
+    seen = await preview(conn, "set_priority", given, {"priority": 1})
+    assert seen["unmatched"]["not_eligible"] == ["ada", "AB"]
 
 
 async def test_a_repeated_request_returns_its_operation_despite_a_new_near_match(

@@ -84,7 +84,8 @@ async def test_operation_spares_excluded_jobs_and_those_it_cant_compare(conn, ru
         await add_jobs(conn, 1, args=args)
     assert (await preview(conn, kind, read(text), {}))["total_matched"] == 2
     operation = await operate(conn, runner, kind, {}, read(text).to_json())
-    assert (operation["processed"], operation["unchecked"]) == (2, 1)
+    too_large = 0 if kind == "erase" else 1  # an erasure compares large arguments too
+    assert (operation["processed"], operation["unchecked"]) == (2, too_large)
     waiting = "SELECT array_agg(id ORDER BY id) FROM awa.jobs WHERE state = 'available'"
     assert await value(conn, waiting) == [1, 2, 3]
 

@@ -101,11 +101,12 @@ async def test_undo_without_a_preview_names_the_second_cancellation(conn, runner
     assert warning.endswith(f"undo it first: awa bulk undo {second['id']}")
 
 
-async def test_decisions_are_recorded_and_reversed_in_pages(conn, runner, monkeypatch):
+@pytest.mark.parametrize("search", [FRAUD, FRAUD | {"queue": "default"}])
+async def test_decisions_are_recorded_and_reversed_in_pages(conn, runner, monkeypatch, search):
     monkeypatch.setattr(cancelled_again, "PAGE_JOBS", 1)
     for _ in range(3):
         await operate(conn, runner, "cancel", {}, {"ids": await add_jobs(conn, 2, tags=["fraud"])})
-    second = await operate(conn, runner, "cancel", {}, FRAUD)
+    second = await operate(conn, runner, "cancel", {}, search)
     assert second["reselected"] == (await undone(conn, runner, second))["reselected"] == 6
 
 

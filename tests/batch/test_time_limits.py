@@ -65,7 +65,7 @@ async def test_old_job_is_found_although_a_newer_one_has_a_similar_value(conn, o
     assert (await list_command(conn, 4321, "new", limit=1)).warnings == []
     assert (await near_matches.for_export(conn, JobFilter.parse(listing(4321)))).missing == []
     assert (await submit(conn, "cancel", listing(4321), {}))["state"] == "pending"
-    seen = await preview(conn, "cancel", listing(4321), {})
+    seen = await preview(conn, "set_priority", listing(4321), {"priority": 1})
     assert (seen["unmatched"]["no_job"], seen["ineligible"]) == ([], {"running": 1})
     assert "matches no job" not in str(seen["warnings"])
 
@@ -150,11 +150,11 @@ async def test_preview_of_a_misspelt_name_leaves_nothing_out(conn, monkeypatch):
 
 @pytest.mark.usefixtures("each_state")
 async def test_preview_counts_completed_jobs_unless_the_history_is_long(conn, monkeypatch):
-    seen = await preview(conn, "cancel", {"kind": "work"}, {})
+    seen = await preview(conn, "set_priority", {"kind": "work"}, {"priority": 1})
     assert seen["ineligible"] == {"completed": 1, "failed": 2, "running": 3}
     assert not outline(seen).has_uncounted
     monkeypatch.setattr(left_out, "HISTORY_MAX_ROWS", 5)
-    seen = await preview(conn, "cancel", {"kind": "work"}, {})
+    seen = await preview(conn, "set_priority", {"kind": "work"}, {"priority": 1})
     assert seen["ineligible"] == {"failed": 2, "running": 3}
     assert outline(seen).left_out[-1].text.startswith("Not counted: any completed jobs")
     assert seen["uncounted_states"] == ["completed"]
@@ -166,7 +166,7 @@ async def test_preview_of_a_fleet_adds_up_what_was_counted(two):
     async with databases["eu"]() as conn:
         await add_jobs(conn, 3)
         await claim_jobs(conn, "default", 2)
-    seen = await preview(databases, "cancel", {"kind": "work"}, {})
+    seen = await preview(databases, "set_priority", {"kind": "work"}, {"priority": 1})
     assert (seen["ineligible"], len(outline(seen).left_out)) == ({"running": 2}, 2)
 
 
@@ -208,7 +208,7 @@ async def test_empty_search_says_that_other_states_were_not_counted(conn, monkey
 @pytest.mark.parametrize(
     ("statement", "path"),
     [
-        ("counting/preview_ineligible", "/operations/new?q=kind:work&op_kind=cancel&check=1"),
+        ("counting/preview_ineligible", "/operations/new?q=kind:work&op_kind=retry&check=1"),
         ("counting/preview_ineligible", "/rules/new?q=kind:work&action=hold&check=1"),
         ("query/count_running", "/operations/new?q=kind:work"),
         ("query/count_running", "/jobs?q=kind:work"),

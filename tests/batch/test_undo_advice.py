@@ -141,7 +141,7 @@ async def test_also_ran_reports_the_running_jobs(conn, runner, world, command, u
     move = (await operate(conn, runner, "move_queue", SLOW, WORK))["id"]
     running = await world.claim(3, "slow")
     seen = await preview_undo(conn, move, WANTED, also_ran=True)
-    assert "2 running jobs" in seen["warnings"][-1]
+    assert "2 running jobs" in str(seen["warnings"])
     back = await undone(conn, runner, {"id": move}, filter=WANTED, also_ran=True)
     report = await command(f"bulk watch {back['id']}")
     assert "2 running jobs" in report

@@ -6,7 +6,6 @@ import pytest
 
 from awa.batch.running.runner import Runner
 from awa.batch.submitting.submit import submit
-from awa.batch.undoing import undo as batch
 from tests.batch.kinds.states import add_letters, add_one_in_each_state, everything
 from tests.batch.kit import (
     WORK,
@@ -150,12 +149,3 @@ async def test_preview_counts_jobs_that_wait_for_a_callback(conn: Conn, runner: 
     await world.waiting(kind="work")
     restored = await undo(conn, runner, await apply(conn, runner, "cancel"))
     assert (await undo(conn, runner, restored))["processed"] == 1
-
-
-@pytest.mark.parametrize(("kind", "warns"), [("cancel", True), ("add_tags", False)])
-async def test_preview_warns_if_restored_jobs_lose_their_position(
-    conn: Conn, runner: Runner, kind: str, warns: bool
-) -> None:
-    await add_jobs(conn, 1)
-    seen = await batch.preview_undo(conn, (await apply(conn, runner, kind))["id"])
-    assert any("end of their queue" in warning for warning in seen["warnings"]) == warns

@@ -26,7 +26,7 @@ KEYED = {"set_concurrency": {"concurrency_key": "k", "concurrency_limit": 1}}
 
 async def listed(leader: Leader, kind: str, job: int) -> Row:
     """Submit an operation for one job, and stop it when the job is listed but not changed."""
-    operation = await submit(leader.conn, kind, {"ids": [job]}, KINDS[kind])
+    operation = await submit(leader.conn, kind, {"ids": [job]}, KINDS[kind], hold_jobs=False)
     while operation["state"] != "running":
         assert await leader.runner.step()
         operation = await leader.sums(operation)
@@ -61,6 +61,8 @@ async def test_operation_skips_a_job_that_was_claimed_first(stage: Stage, kind: 
             assert (await leader.sums(operation))["pending"] == 1
         assert claim.result() == [job]
         await leader.to_end()
-        assert (await leader.sums(operation))["totals"] == {"skipped": {"claimed": 1}}
+        # A cancellation makes the attempt the job's last one.
+        result = {"processed": {"changed": 1}} if kind == "cancel" else {"skipped": {"claimed": 1}}
+        assert (await leader.sums(operation))["totals"] == result
         assert await claimer.state(job) == "running"
     await stage.audit()

@@ -23,7 +23,7 @@ RENAME = """
 
 async def listed(leader: Leader, kind, spec, where=QUEUE):
     """Submit an operation, and stop it when its jobs are listed but not changed."""
-    operation = await submit(leader.conn, kind, where, spec)
+    operation = await submit(leader.conn, kind, where, spec, hold_jobs=False)
     while operation["state"] != "running":
         assert await leader.runner.step()
         operation = await leader.sums(operation)

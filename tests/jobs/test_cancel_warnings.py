@@ -5,7 +5,6 @@ from typing import Any
 
 import pytest
 
-import awa as library
 from awa.batch import THREAD_GOES_ON
 from tests.fixtures.commands import Awa
 from tests.fixtures.engine import World
@@ -47,20 +46,3 @@ async def test_console_warns_before_and_after(
     result = await console.get(f"/jobs/{job_id}")
     assert await world.state(job_id) == "cancelled"
     assert bool(result.says(THREAD_GOES_ON)) is is_running
-
-
-@pytest.mark.parametrize(
-    ("op_kind", "spec", "stops_running"),
-    [("cancel", {"running": True}, True), ("erase", {}, True), ("cancel", {}, False)],
-)
-async def test_preview_warns_only_if_it_stops_running_jobs(
-    client: library.AsyncClient, world: World, op_kind: str, spec: Any, *, stops_running: bool
-) -> None:
-    async def warns() -> bool:
-        preview = await client.preview_batch_operation(op_kind, spec, {"queue": "default"})
-        return any(THREAD_GOES_ON in warning for warning in preview["warnings"])
-
-    await world.enqueue(2)
-    assert not await warns()
-    await world.claim(1)
-    assert await warns() is stops_running

@@ -13,6 +13,7 @@ from tests.rules.kit import create, held, serve, take_ids
 
 
 async def apply_derived(world):
+    await world.conn.execute("DROP FUNCTION awa.rule_filter")  # as the migration of a field does
     for file in derived.FILES:
         await world.conn.execute(derived.source(file))
 

@@ -20,7 +20,9 @@ async def test_jobs_wait_for_the_operation_but_later_and_other_jobs_dont(world, 
     good = await world.enqueue(kind="good")
     operation = await submit(world.conn, "cancel", {"kind": "bad"}, {}, hold_jobs=True)
     later = await world.enqueue(kind="bad")
-    assert await take_ids(world) == good + later
+    started = await world.claim()
+    assert [job.job_id for job in started] == good + later
+    await world.finish(started)
     await batch.run_to_end(runner)
     assert (await batch.check_sums(world.conn, operation["id"]))["processed"] == 3
     assert await world.states(bad) == ["cancelled"] * 3

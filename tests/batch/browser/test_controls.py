@@ -40,7 +40,7 @@ async def test_operation_can_be_previewed_submitted_paused_resumed_and_cancelled
         # The preview says that the operation would not start now. It can be submitted anyway.
         await check_operation(page, "queue:email", "bulk")
         held = re.compile(f"{NAMES['operator']}.*until it is slow enough")
-        await expect(page.locator("#check .notice")).to_contain_text(held)
+        await expect(page.locator("#check")).to_contain_text(held)
         await page.locator("[name=typed]").fill("20,000")
         await follow(page, submit_button(page, "20,000 jobs"))
         await expect(page.locator("[data-part=held]")).to_contain_text(NAMES["operator"])

@@ -181,7 +181,9 @@ class ChaosTest:
         if self._rng.random() < UNDOES and (undone := await self._undo()) is not None:
             return undone
         kind, where, spec = self._rng.choice(OPERATIONS)
-        operation = await submit(self._conn, kind, {**where, "state": "available"}, spec)
+        where = {**where, "state": "available"}
+        # Without a hold, workers compete for the jobs, and each change leaves a tombstone.
+        operation = await submit(self._conn, kind, where, spec, hold_jobs=False)
         return UUID(str(operation["id"]))
 
     async def _undo(self) -> UUID | None:

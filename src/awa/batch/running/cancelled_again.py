@@ -28,7 +28,7 @@ async def begin(conn: Connection, operation: BatchOperation, spec: Kind) -> dict
     if not isinstance(spec, Cancel) or operation.continues:
         return None
     since = await run.value(conn, "running/reselect_since", {"id": operation.id})
-    return since and {"phase": PHASE, "since": since}
+    return since and {"phase": PHASE, "since": since, "id": 0}
 
 
 async def page(
@@ -37,7 +37,10 @@ async def page(
     """Do one page of the phase. Returns the next cursor, or None at the end."""
     predicate = compile_filter(job_filter, whole_rows=True)
     params = {"id": operation.id, "rows": PAGE_JOBS, **predicate.params}
-    if operation.undo_of is None:
+    if operation.undo_of is None and job_filter.queue is not None and not is_by_id(job_filter):
+        name, column, key = "running/reselect_queue_page", "last_id", "id"
+        params |= {"since": cursor["since"], "queue": job_filter.queue, "after": cursor[key]}
+    elif operation.undo_of is None:
         name, column, key = "running/reselect_page", "until", "since"
         params |= {"since": cursor[key], "rows": None if is_by_id(job_filter) else PAGE_JOBS}
     else:

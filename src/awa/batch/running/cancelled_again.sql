@@ -23,6 +23,26 @@ SELECT nullif(page.until, 'infinity')::text AS until
               AND j.finalized_at < (SELECT until FROM page) AND {filter}))
 
 
+-- name: reselect_queue_page
+-- As running/reselect_page, among the next ended jobs of one queue. Returns the last job id of the
+-- page, or null after the last page.
+-- index: finished_jobs_by_queue, finished_jobs primary key
+-- bound: `rows` ended jobs
+-- params: id (the cancellation), since, queue, after (job id), rows, and the parameters of the
+--         filter
+WITH page AS MATERIALIZED (
+    SELECT f.job_id, f.state = 'cancelled' AND f.finalized_at >= %(since)s::timestamptz AS is_recent
+      FROM awa.finished_jobs f WHERE f.queue = %(queue)s AND f.job_id > %(after)s
+     ORDER BY f.job_id LIMIT %(rows)s
+)
+SELECT (SELECT CASE WHEN count(*) = %(rows)s THEN max(job_id) END FROM page) AS last_id
+  FROM awa.reselect_jobs(%(id)s, ARRAY(
+           SELECT j.id
+             FROM (SELECT * FROM awa.finished_places k
+                    WHERE k.id = ANY (ARRAY(SELECT job_id FROM page WHERE is_recent)) OFFSET 0) j
+            WHERE {filter}))
+
+
 -- name: switch_reselected
 -- Reverses what an operation has decided about the next already cancelled jobs that match its undo.
 -- Returns the last job id of the page, or null after the last page.
