@@ -109,7 +109,15 @@ def test_fleet_holds_the_jobs_of_each_reachable_database(bare, two):
 
 async def test_every_search_can_be_held(conn, world):
     terms = ("kind:a", "queue:a,b", "id:7", "parent:7", "release:1", "awaits:go", "arg:n=1")
-    terms += ("attempt:2", "error:boom", "state:scheduled", "tag:a*", "key:a", "is:held")
+    terms += (
+        "attempt:2",
+        "error:boom",
+        "state:scheduled",
+        "tag:a*",
+        "key:a",
+        "is:held",
+        "errored:<1h",
+    )
     terms += ('match:"$.n > 1"',)
     for term in (*terms, *(f"-{term}" for term in terms)):
         job_filter = search.parse(term, now=datetime.now(UTC)).filter.to_json()

@@ -124,3 +124,15 @@ async def test_second_cancellation_covers_a_job_in_its_last_attempt(conn, runner
     assert (await undone(conn, runner, first))["totals"] == {"skipped": {"cancelled_again": 1}}
     await undone(conn, runner, second)
     assert (await undone(conn, runner, first))["processed"] == 1
+
+
+async def test_suggested_undo_of_the_second_cancellation_frees_its_jobs(
+    conn, runner, fraud, first, follow
+):
+    await operate(conn, runner, "cancel", {}, FRAUD)
+    warnings = "\n".join((await preview_undo(conn, first["id"]))["warnings"])
+    in_force = "SELECT id, awa.reselected_by(id) FROM awa.jobs"
+    await follow(
+        warnings, source="batch/undoing/undo.py", changes=fraud, runner=runner, watching=in_force
+    )
+    assert (await undone(conn, runner, first))["processed"] == 5

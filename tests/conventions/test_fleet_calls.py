@@ -21,9 +21,7 @@ IN_TURN = {
     "apps/commands/schema.py": (1, "asks before it converts each storage"),
     "batch/cli/operations.py": (1, "asks before it purges the records of each database"),
     "cron/cli.py": (1, "shows the missed ticks of each database, and asks"),
-    "dead_letters/cli.py": (2, "counts the dead letters of each database, and asks"),
     "jobs/cli/enqueue.py": (2, "shows the progress of each database"),
-    "queues/cli.py": (1, "asks before it drains the queue of each database"),
 }
 # Hints suggest these without --database.
 OF_A_PROCESS = {"bench", "celery", "demo", "dev", "maintenance", "serve", "worker"}

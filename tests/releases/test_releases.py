@@ -209,11 +209,9 @@ def test_invalid_release_is_refused_at_startup(value):
         awa.Settings.from_env({"AWA_RELEASE": value})
 
 
-async def test_rules_and_holds_cannot_select_by_release(client):
+async def test_rules_cannot_select_by_release(client):
     with pytest.raises(awa.ValidationError, match="awa release pause"):
         await client.create_rule("hold", {}, {"release": "1.5"})
-    with pytest.raises(awa.ValidationError, match="release"):
-        await client.submit_batch_operation("cancel", {}, filter={"release": "1.5"}, hold_jobs=True)
 
 
 @pytest.mark.parametrize(

@@ -9,6 +9,7 @@ import pytest
 import awa
 from awa.batch import service
 from awa.batch.previewing.outline import outline
+from awa.batch.submitting.submit import submit
 from awa.batch.submitting.turns import Rivals
 from awa.batch.watching import webhook
 from awa.core.query.redaction.masking import Mask, masking
@@ -76,7 +77,7 @@ async def test_missing_part_of_a_cancellation_has_rivals(fleet: awa.Fleet, line:
     await fill(fleet, eu=2, us=3)
     move = await fleet.move_queue("slow", filter=MAIL)
     line.cut()
-    cancel = await fleet.submit_batch_operation("cancel", {}, MAIL)
+    cancel = await submit(fleet._databases, "cancel", MAIL, {}, follows=[move["id"]])
     line.repair()
     seen = await service.preview_missing(fleet._databases, cancel["id"], with_rivals=True)
     assert Rivals.of(seen) == Rivals((move["id"],), move["priority"], yields_to_hold=False)

@@ -24,6 +24,8 @@ async def test_operation_that_cannot_be_counted_waits_unless_it_is_limited(fleet
         await fleet["eu"].move_queue("new", filter=MAIL),
     ):
         assert limited["approval"]["state"] == "not_needed"
+    for move in await fleet["eu"].list_batch_operations():  # or the drain would be refused
+        await fleet["eu"].cancel_batch_operation(move["id"])
     with pytest.raises(awa.AwaError, match=UNCOUNTED):
         await fleet.drain_queue("mail")
     await fleet["eu"].set_approval_policy(irreversible=True)

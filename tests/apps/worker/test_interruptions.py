@@ -310,7 +310,7 @@ async def test_late_retry_of_an_interrupted_job_removes_its_expiry(
     await conn.execute(MAKE_OLD)
     await client.cancel(job)
     assert "_awa_expires" in (await client.get_job(job.id)).metadata
-    seen_first = await client.bulk.retry("kind:load", preview=True)
+    seen_first = await client.bulk.retry("kind:load state:cancelled", preview=True)
     assert [one["jobs"] for one in seen_first["consequences"] if "`expires`" in one["text"]] == [1]
     await client.retry(job)
     assert "_awa_expires" not in (await client.get_job(job.id)).metadata

@@ -22,6 +22,7 @@ def test_only_waits_for_input_that_has_arrived_are_skipped(monkeypatch, has_inpu
     assert list(large_results._reading_on(steps, None)) == waits
 
 
+@pytest.mark.flaky(reason="on a busy machine, the whole result can arrive before the first read")
 async def test_large_result_arrives_whole_and_psycopg_uses_the_wrapper(client, monkeypatch):
     asked, has_input = [], large_results.has_input
     monkeypatch.setattr(

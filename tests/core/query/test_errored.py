@@ -122,12 +122,10 @@ async def test_operation_holds_only_the_jobs_of_its_period(world, client):
     assert await world.claim_ids() == [around, new]
 
 
-async def test_rules_refuse_the_term_and_holds_refuse_its_negation(client):
+async def test_rules_refuse_the_term_and_its_negation(client):
     for term in ("errored:<1h", "-errored:<1h"):
         with pytest.raises(awa.ValidationError, match="errored"):
             await client.create_rule("cancel", {}, f"kind:work {term}")
-    with pytest.raises(awa.ValidationError, match="errored"):
-        await client.submit_batch_operation("cancel", {}, "-errored:<1h", hold_jobs=True)
 
 
 @pytest.mark.parametrize("text", ["errored:<1h errored:<2h", "errored:>2h errored:<1h"])
