@@ -2678,7 +2678,7 @@ ALTER TABLE ONLY awa.ready_entries
 ALTER TABLE ONLY awa.releases
     ADD CONSTRAINT releases_pkey PRIMARY KEY (release);
 ALTER TABLE ONLY awa.reselected_jobs
-    ADD CONSTRAINT reselected_jobs_pkey PRIMARY KEY (operation_id, job_id);
+    ADD CONSTRAINT reselected_jobs_by_job PRIMARY KEY (job_id, operation_id);
 ALTER TABLE ONLY awa.result_slots
     ADD CONSTRAINT result_slots_pkey PRIMARY KEY (slot);
 ALTER TABLE ONLY awa.retention_horizon
@@ -2837,8 +2837,8 @@ CREATE INDEX ready_entries_lane_id_txid_lane_seq_idx ON awa.ready_entries USING 
 CREATE INDEX ready_entries_running ON awa.ready_entries USING btree (runtime_id) WHERE ((claim_id IS NOT NULL) AND (closed_at IS NULL));
 CREATE INDEX ready_entries_waiting ON awa.ready_entries USING btree (lane_id, lane_seq) WHERE (claim_id IS NULL);
 CREATE INDEX releases_release_idx ON awa.releases USING btree (release) WHERE (paused_at IS NOT NULL);
-CREATE INDEX reselected_jobs_by_job ON awa.reselected_jobs USING btree (job_id);
-CREATE INDEX reselected_jobs_by_step ON awa.reselected_jobs USING btree (last_step, job_id);
+CREATE INDEX reselected_jobs_by_operation ON awa.reselected_jobs USING btree (operation_id);
+CREATE INDEX reselected_jobs_by_step ON awa.reselected_jobs USING btree (last_step, ((job_id + 0)));
 CREATE INDEX rule_events_by_time ON awa.rule_events USING btree (at);
 CREATE INDEX rule_events_rule_id_id_idx ON awa.rule_events USING btree (rule_id, id);
 CREATE INDEX rule_failures_at_idx ON awa.rule_failures USING btree (at);

@@ -3055,7 +3055,7 @@ ALTER TABLE ONLY awa.queue_paces
 ALTER TABLE ONLY awa.releases
     ADD CONSTRAINT releases_pkey PRIMARY KEY (release);
 ALTER TABLE ONLY awa.reselected_jobs
-    ADD CONSTRAINT reselected_jobs_pkey PRIMARY KEY (operation_id, job_id);
+    ADD CONSTRAINT reselected_jobs_by_job PRIMARY KEY (job_id, operation_id);
 ALTER TABLE ONLY awa.result_slots
     ADD CONSTRAINT result_slots_pkey PRIMARY KEY (slot);
 ALTER TABLE ONLY awa.retention_horizon
@@ -3217,8 +3217,8 @@ CREATE UNIQUE INDEX ready_entries_lane_id_lane_seq_slot_idx ON ONLY awa.ready_en
 CREATE INDEX ready_entries_lane_id_txid_lane_seq_idx ON ONLY awa.ready_entries USING btree (lane_id, txid, lane_seq) WHERE (txid IS NOT NULL);
 CREATE INDEX ready_tombstones_lane_id_first_seq_last_seq_idx ON ONLY awa.ready_tombstones USING btree (lane_id, first_seq) INCLUDE (last_seq);
 CREATE INDEX releases_release_idx ON awa.releases USING btree (release) WHERE (paused_at IS NOT NULL);
-CREATE INDEX reselected_jobs_by_job ON awa.reselected_jobs USING btree (job_id);
-CREATE INDEX reselected_jobs_by_step ON awa.reselected_jobs USING btree (last_step, job_id);
+CREATE INDEX reselected_jobs_by_operation ON awa.reselected_jobs USING btree (operation_id);
+CREATE INDEX reselected_jobs_by_step ON awa.reselected_jobs USING btree (last_step, ((job_id + 0)));
 CREATE INDEX rule_events_by_time ON awa.rule_events USING btree (at);
 CREATE INDEX rule_events_rule_id_id_idx ON awa.rule_events USING btree (rule_id, id);
 CREATE INDEX rule_failures_at_idx ON awa.rule_failures USING btree (at);

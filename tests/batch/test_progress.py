@@ -14,6 +14,7 @@ NOON = datetime(2026, 6, 1, 12, tzinfo=UTC)
 def operation(**columns: Any) -> dict[str, Any]:
     """Return a row as `read.get` does: half done after ten seconds, with one chunk per second."""
     row: dict[str, Any] = {
+        "op_kind": "move_queue",
         "state": "running",
         "priority": 2,
         "started_at": NOON - timedelta(seconds=10),
