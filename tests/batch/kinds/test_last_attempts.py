@@ -63,7 +63,7 @@ async def test_job_is_cancelled_instead_of_waiting_again_and_an_undo_restores_it
     done = await operate(conn, runner, "cancel", spec, WORK, **options)
     assert (seen["total_matched"], done["processed"], done["still_running"]) == (2, 2, 1)
     assert (done["state"], done["remaining"]) == ("completed", {})
-    assert "no other follows" in " ".join(wording.not_changed(done))
+    assert "No other attempt follows" in " ".join(wording.not_changed(done))
     assert await world.state(job.job_id) == "running"
 
     assert await end(world, job, outcome) == {job.job_id: "cancelled"}
