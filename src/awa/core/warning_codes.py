@@ -62,12 +62,12 @@ class Coded(str):
     __slots__ = ("code", "command", "jobs", "mentions", "sentence")
     code: Code
     sentence: str
-    """What may happen. It ends with a colon if a command follows."""
+    """The possible harm. It ends with a colon if a command follows."""
     mentions: tuple[Mention, ...]
     """The operations that the sentence names."""
     command: Command | None
     jobs: int | None
-    """How many jobs it is about, if they were counted."""
+    """The number of jobs that it is about, if they were counted."""
 
     def __new__(
         cls,

@@ -64,7 +64,7 @@ class _Split:
     rows: list[Row]
     is_exact: bool
     keys: dict[str, bool]
-    """Whether each key is similar to the `per`, the most common key first."""
+    """The keys, most common first. Those that are similar to the `per` are true."""
 
 
 async def groups_of(

@@ -79,7 +79,7 @@ class Session(Generic[C]):
     failure: AwaError | None = None
     """An error that is raised when the command has finished the rest of its work."""
     reveals: bool = False
-    """Whether the command shows the values that the console hides."""
+    """True if the command shows the values that the console hides."""
 
     @property
     def is_fleet(self) -> bool:

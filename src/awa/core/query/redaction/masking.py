@@ -417,7 +417,7 @@ def masking(mask: Mask, *, searchable: bool, hides_lists: bool = False) -> Itera
     """Hide secrets in the filters of operations that the block reads.
 
     Unless they are `searchable`, filters that test them are refused. See `awa.core.query.access`.
-    Whoever may search also sees the unmatched values of lists, except with `hides_lists`.
+    A caller who may search also sees the unmatched values of lists, except with `hides_lists`.
     """
     output = hidden_in_output.set(mask)
     lists = hidden_in_lists.set(mask if hides_lists or not searchable else NO_MASK)
