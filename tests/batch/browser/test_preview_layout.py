@@ -50,7 +50,8 @@ async def test_sentence_warnings_and_button_fit_one_screen(site, page):
     await site.client.create_rule("hold", {}, {"queue": "email", "tag": "acme"})
     assert page.viewport_size == {"width": 1280, "height": 900}
     for change in ("move_queue&move_queue.queue=slow", "dedupe&dedupe.per=args", "erase", "retry"):
-        await visit(page, f"operations/new?q=queue:email&check=1&op_kind={change}")
+        search = "queue:email+state:cancelled" if change == "retry" else "queue:email"
+        await visit(page, f"operations/new?q={search}&check=1&op_kind={change}")
         for part in (".op-summary", "#warnings", "#go button"):
             await expect(page.locator(part)).to_be_in_viewport(ratio=1)
         await shoot(page, f"preview-{change.partition('&')[0]}")
