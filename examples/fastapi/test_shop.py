@@ -49,6 +49,13 @@ async def test_failed_receipt_is_retried_later(web: httpx.AsyncClient, mail: Asy
     assert [job.state for job in await client.list_jobs()] == ["retryable"]
 
 
+async def test_receipt_waits_out_a_rate_limit(web: httpx.AsyncClient, mail: AsyncMock) -> None:
+    mail.return_value = httpx.Response(429)
+    await web.post("/orders?email=ada@example.org")
+    await drain(client)
+    assert [(job.state, job.attempt) for job in await client.list_jobs()] == [("scheduled", 0)]
+
+
 async def test_console_is_only_for_staff(web: httpx.AsyncClient) -> None:
     assert (await web.get("/ops/")).headers["WWW-Authenticate"] == "Basic"
     assert (await web.get("/ops/", auth=("staff", "a guess"))).status_code == 401

@@ -264,6 +264,25 @@ async def failing_tenant(client: awa.AsyncClient) -> None:
     await drain(client)
 
 
+async def documents(client: awa.AsyncClient) -> None:
+    """Acme has three more documents. The scanner never finishes the last one."""
+    async with client.transaction() as tx:
+        await tx.execute(
+            "INSERT INTO documents (tenant, url)"
+            " SELECT 'acme', 's3://files/' || unnest('{storm.pdf,harbour.pdf,endless.pdf}'::text[])"
+        )
+
+
+async def progress(client: awa.AsyncClient, job_id: str, percent: str) -> None:
+    """Wait until a job's progress has this percentage."""
+
+    async def reached() -> bool:
+        job = await client.get_job(int(job_id))
+        return job.progress is not None and job.progress["percent"] == float(percent)
+
+    await eventually(reached)
+
+
 async def invalid_email(client: awa.AsyncClient) -> None:
     """The first job is an email to an invalid address."""
     await client.insert({"to": "ada"}, kind="send_email", queue="email")
@@ -330,7 +349,8 @@ async def flood(client: awa.AsyncClient) -> None:
     """One tenant's import stands in front of the jobs of two others."""
     for tenant, number in (("acme", 488), ("globex", 8), ("initech", 4)):
         calls = [{"contact": n} for n in range(number)]
-        await client.insert_many(calls, kind="sync", queue="sync", tags=[f"tenant:{tenant}"])
+        context = {"_awa_context": {"tenant": tenant}}
+        await client.insert_many(calls, kind="sync", queue="sync", metadata=context)
 
 
 async def flood_noticed(client: awa.AsyncClient) -> None:

@@ -12,6 +12,9 @@ from .db import Order, Session, connected
 
 log = logging.getLogger(__name__)
 client = awa.AsyncClient()  # uses AWA_DATABASE_URL
+client.declare_rule(  # the mail service's quota, for all workers together
+    "mail", "limit", {"rate_limit": 100, "rate_period_seconds": 60}, {"queue": "email"}
+)
 http: httpx.AsyncClient
 
 
@@ -31,5 +34,7 @@ async def send_receipt(order_id: int) -> None:
         json={"to": order.email, "subject": f"Your order {order.id}"},
         headers={"Idempotency-Key": f"receipt-{order.id}"},  # a job can run twice
     )
-    response.raise_for_status()  # any exception is retried
+    if response.status_code == httpx.codes.TOO_MANY_REQUESTS:
+        raise awa.Snooze(30)  # waits without using up an attempt
+    response.raise_for_status()  # any other exception is retried
     log.info("sent the receipt for order %s", order.id)
