@@ -1,31 +1,41 @@
 """The context of a request, which hooks add to the jobs that it enqueues.
 
 The hooks apply to the whole process, because the bridges and Django insert jobs without a client.
+Some keys of the context say whose work a job is: its *scope*. A job stores the names of these keys,
+so that the database, and a worker without the hooks, know its scope too.
 """
 
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextvars import ContextVar
-from typing import Any, Final, TypeAlias, TypeVar, cast
+from typing import Any, Final, TypeAlias, TypeVar, cast, overload
 
-from awa.core.errors import invalid_field
+from awa.core.errors import invalid_field, nearest
 
 KEY: Final = "_awa_context"  # in a job's metadata
+SCOPE_KEY: Final = "_awa_scope"  # in a job's metadata: the sorted names of its scope's keys
 
 EnqueueHook: TypeAlias = Callable[[], Mapping[str, Any] | None]
 H = TypeVar("H", bound=EnqueueHook)
 T = TypeVar("T")
 
 hooks: Final[list[EnqueueHook]] = []
+_scopes: Final[dict[int, list[str] | None]] = {}  # by the `id` of each hook
 _fixed: Final[ContextVar[Mapping[str, Any] | None]] = ContextVar("awa_context", default=None)
 # The replay that is running the body of a workflow. None inside an inline step.
 CURRENT_REPLAY: Final[ContextVar[Any]] = ContextVar("awa_replay", default=None)
 
 
-def before_enqueue(hook: H) -> H:
-    """Register a hook that attaches context, such as a request ID, to every new job.
+@overload
+def before_enqueue(hook: H, *, scope: Sequence[str] | None = None) -> H: ...
+@overload
+def before_enqueue(*, scope: Sequence[str] | None = None) -> Callable[[H], H]: ...
+def before_enqueue(
+    hook: H | None = None, *, scope: Sequence[str] | None = None
+) -> H | Callable[[H], H]:
+    """Register a hook that attaches context, such as a tenant or a request ID, to every new job.
 
     The hook applies to all jobs that this process enqueues. Handlers read the values from
     `job.context`.
@@ -33,18 +43,104 @@ def before_enqueue(hook: H) -> H:
     Args:
         hook: A synchronous function without parameters that returns a dict or None. It runs in the
             caller's thread. If it raises an exception, nothing is enqueued.
+        scope: The keys of the context that say whose work a job is, such as `["tenant"]`. Unique
+            and debounced jobs merge only if these values are equal. Whatever a job enqueues
+            inherits them, unless a hook returns another value than None. `[]` says that there are
+            no such keys. If no hook declares a scope, a unique or debounced job with a context is
+            refused.
 
     Returns:
-        The hook, so that this function works as a decorator.
+        The hook, so that this function works as a decorator, with or without parentheses.
 
     Raises:
-        ValidationError: If the hook is async or isn't callable.
+        ValidationError: If the hook is async or isn't callable, or `scope` isn't a list of keys.
     """
+    if scope is not None and not (
+        isinstance(scope, list | tuple) and all(isinstance(key, str) and key for key in scope)
+    ):
+        raise invalid_field("scope", f'expected a list of keys such as ["tenant"], got {scope!r}')
+    if hook is None:
+        return lambda decorated: before_enqueue(decorated, scope=scope)
     if inspect.iscoroutinefunction(hook) or not callable(cast("object", hook)):
         raise invalid_field("hook", f"expected a synchronous function, got {hook!r}")
     if hook not in hooks:
         hooks.append(hook)
+        _scopes[id(hook)] = None
+    if scope is not None:
+        _scopes[id(hooks[hooks.index(hook)])] = list(scope)
     return hook
+
+
+def declared_scope() -> list[str] | None:
+    """Return the keys of the scope that this process declares. None if no hook declares one."""
+    return _joined(*(_scopes.get(id(hook)) for hook in hooks))
+
+
+def _joined(*scopes: object) -> list[str] | None:
+    """Return the keys of all these scopes. Any program can write metadata."""
+    declared = [scope for scope in scopes if isinstance(scope, list)]
+    if not declared:
+        return None
+    return sorted({key for scope in declared for key in scope if isinstance(key, str)})
+
+
+def _context_in(metadata: Mapping[str, Any]) -> Mapping[str, Any]:
+    values = metadata.get(KEY)
+    return values if isinstance(values, Mapping) else {}
+
+
+def with_scope(
+    metadata: Mapping[str, Any], parent: Mapping[str, Any], *, whole_context: bool = False
+) -> Mapping[str, Any]:
+    """Add the scope to a new job's metadata, with the values that it inherits.
+
+    `parent` is the metadata of the job that enqueues it, or empty. Returns `metadata` itself if
+    there is nothing to add.
+    """
+    own, inherited = _context_in(metadata), _context_in(parent)
+    if not own and not inherited:
+        return metadata
+    keys = _joined(declared_scope(), parent.get(SCOPE_KEY), metadata.get(SCOPE_KEY))
+    values = dict(own)
+    for key in inherited if whole_context else keys or ():
+        # Outside a request, a hook usually returns None for its keys.
+        if values.get(key) is None and key in inherited:
+            values[key] = inherited[key]
+    if not values:
+        return metadata
+    return {**metadata, KEY: values} | ({} if keys is None else {SCOPE_KEY: keys})
+
+
+def only_scope(metadata: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a job's metadata without the values of the context that lie outside its scope."""
+    keys, context = metadata.get(SCOPE_KEY, ()), _context_in(metadata)
+    values = {key: context[key] for key in keys if context.get(key) is not None}
+    others = {name: value for name, value in metadata.items() if name not in (KEY, SCOPE_KEY)}
+    return others | {KEY: values, SCOPE_KEY: keys} if values else others
+
+
+def require_scope(metadata: Mapping[str, Any]) -> None:
+    """Raise ValidationError if a unique job with this metadata could merge with another's work."""
+    context = _context_in(metadata)
+    given = [key for key, value in context.items() if value is not None]
+    keys = _joined(metadata.get(SCOPE_KEY))
+    if keys is None and given:
+        example = given[0] if len(given) == 1 else "tenant"
+        raise invalid_field(
+            "scope",
+            f"a unique or debounced job has the context keys {given}, but no scope says which of "
+            "them identify whose work it is, so the calls of two tenants could become one job",
+            hint=f'write @awa.before_enqueue(scope=["{example}"]) with the keys that identify the '
+            "tenant, or @awa.before_enqueue(scope=[]) if none does",
+        )
+    others = [key for key in given if key not in (keys or ())]
+    for key in keys or ():
+        if key not in context and (similar := nearest(key, others)):
+            raise invalid_field(
+                "scope",
+                f"the context has no key {key!r}, but it has {similar!r}",
+                hint=f'correct the scope, or return "{key}": None for a job that has no {key}',
+            )
 
 
 def current() -> Mapping[str, Any]:

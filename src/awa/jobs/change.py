@@ -39,7 +39,14 @@ from awa.core.options import SEQUENTIAL_KEY, JobOptions, check_options, check_ru
 from awa.core.query.advising import remarks
 from awa.core.query.recorded_changes import RecordedChange
 from awa.core.states import JobState
-from awa.core.tasks.prepare import Draft, NewJob, complete_options, prepare, prepare_many, task_of
+from awa.core.tasks.prepare import (
+    Draft,
+    NewJob,
+    complete_options,
+    prepare_many,
+    prepare_unchecked,
+    task_of,
+)
 from awa.core.tasks.task import Tasks
 from awa.core.units.formatting import exact_time, quantity
 from awa.jobs.any_connection import naming_missing_role, read_job
@@ -80,7 +87,7 @@ async def enqueue(
         raise invalid_fields("list of jobs" if several else "job", problems)
     explicit_fields = [tuple(job) if job.get("task_options", True) else None for job in new_jobs]
     published = PublishedOptions()
-    checked = zip(prepare_many(drafts, {}), explicit_fields, strict=True)
+    checked = zip(prepare_many(drafts, {}, checked=False), explicit_fields, strict=True)
     jobs = await published.add_to(conn, [JobByName(*job, fields) for job, fields in checked])
     warnings = published.warnings + await names.about(conn, new_jobs)
     return await insert_prepared(conn, drafts, jobs), warnings
@@ -396,7 +403,7 @@ def key_of(
         return NewJob(b"{}", complete_options(checked, kind, task_of(kind, tasks)))
     if args is None and "kind" not in checked:
         raise invalid_field("args", "is missing; pass the arguments, a kind or your own key")
-    return prepare({} if args is None else args, checked, tasks)
+    return prepare_unchecked({} if args is None else args, checked, tasks)
 
 
 class UniqueKey(TypedDict):

@@ -54,6 +54,7 @@ HARMLESS_KEYS: Final = {
     "_awa_original_queue": "records a change for the job's history",
     "_awa_progress": "is what an earlier attempt has reported",
     "_awa_resumes": "says whether a job that a shutdown has stopped goes first, and can expire",
+    "_awa_scope": "names the keys of the context that say whose work the job is",
     "_awa_timeout": "limits the time of each attempt, whenever and wherever it runs",
     "_awa_trace": "links the job to a trace",
 }

@@ -1,13 +1,13 @@
-"""The concurrency key that a task derives from the arguments of its jobs."""
+"""The concurrency key and the tags that a task derives from the arguments of its jobs."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from string import Formatter
 from typing import Any, TypeAlias
 
-from awa.core.checks import check_concurrency_key, check_concurrency_limit
+from awa.core.checks import check_concurrency_key, check_concurrency_limit, check_tags
 from awa.core.errors import invalid_field
 from awa.core.options import SEQUENTIAL_KEY, Options
 
@@ -70,6 +70,16 @@ def filled(key: KeyOf, args: object, field: str) -> object:
         raise invalid_field(
             field, f"the arguments have no field {problem} for {key!r}"
         ) from problem
+
+
+def filled_tags(tags: Iterable[str], args: object) -> list[str]:
+    """Return the tags of a task, with its templates filled in. Raises ValidationError."""
+    return check_tags([filled(tag, args, "tags") for tag in tags])
+
+
+def has_templates(tags: Iterable[str]) -> bool:
+    """Return whether `filled_tags` can change the tags of a task."""
+    return any("{" in tag or "}" in tag for tag in tags)
 
 
 def check_key_of(key: object, field: str) -> None:

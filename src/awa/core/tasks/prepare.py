@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeVar, Unpack
 
 import orjson
@@ -26,16 +27,17 @@ from awa.core.arguments.payload import (
 from awa.core.arguments.signature import SHAPE_KEY, Shape, Signature
 from awa.core.checks import ARGS_MAX_BYTES, QUEUE_DEFAULT
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, suggestion
-from awa.core.job import link_to_parent
+from awa.core.job import CURRENT_JOB, link_to_parent
 from awa.core.options import (
     EXPIRES_KEY,
     TIMEOUT_KEY,
     JobOptions,
     Options,
+    check_expires,
     check_metadata,
     check_options,
 )
-from awa.core.tasks.concurrency import Concurrency, store_order
+from awa.core.tasks.concurrency import Concurrency, filled_tags, has_templates, store_order
 from awa.core.tasks.named_connection import NamedConnection
 from awa.core.tasks.task import Task, Tasks
 
@@ -149,6 +151,42 @@ def draft_call(
 
 def prepare(job: object, options: Options, tasks: Tasks | None = None) -> NewJob:
     """Return the job to store. Raises ValidationError."""
+    new = prepare_unchecked(job, options, tasks)
+    if "metadata" in new.options:
+        check_complete(new.options)
+    return new
+
+
+def check_complete(options: Options) -> None:
+    """Raise ValidationError if a job with all its options would lose a call, or never run."""
+    metadata = options.get("metadata", {})
+    if "unique_opts" in options:
+        context.require_scope(metadata)
+    if (due := options.get("run_at")) is not None and (end := _expiry(metadata)) and end <= due:
+        raise invalid_field(
+            "expires",
+            f"the job would expire at {end.isoformat(timespec='seconds')}, before it is due at "
+            f"{due.isoformat(timespec='seconds')}, and never run",
+            hint="give the call a later `expires`, which counts from the enqueue and replaces the "
+            "task's value",
+        )
+
+
+def _expiry(metadata: Mapping[str, Any]) -> datetime | None:
+    """Return when a job that is stored now expires. A worker fails a job with an invalid value."""
+    if (limit := metadata.get(EXPIRES_KEY)) is None:
+        return None
+    try:
+        checked = check_expires(limit)
+    except ValidationError:
+        return None
+    if isinstance(checked, datetime):
+        return checked
+    return datetime.now(UTC) + timedelta(seconds=checked)
+
+
+def prepare_unchecked(job: object, options: Options, tasks: Tasks | None = None) -> NewJob:
+    """As `prepare` without `check_complete`, for a job that gets more options, or isn't new."""
     job, options = _unwrap_drafts(job, options)
     kind, task = _find_task(job, options, tasks)
     args, text, shape = _encode_arguments(job, options, kind, task)
@@ -160,6 +198,8 @@ def prepare(job: object, options: Options, tasks: Tasks | None = None) -> NewJob
     else:
         _check_unique_fields(args, text, job_options.get("unique_opts"))
         _add_concurrency(job_options, args, None if task is None else task.concurrency)
+    if "tags" in job_options and "tags" not in options and has_templates(job_options["tags"]):
+        job_options["tags"] = filled_tags(job_options["tags"], args)
     if "sequential" in job_options:
         store_order(job_options)
     return NewJob(text, job_options)
@@ -207,13 +247,14 @@ def _shape_of_object(args: object, kind: str, text: bytes | None = None) -> Shap
 
 
 def prepare_many(
-    jobs: Iterable[object], options: Options, tasks: Tasks | None = None
+    jobs: Iterable[object], options: Options, tasks: Tasks | None = None, *, checked: bool = True
 ) -> list[NewJob]:
     """Return the jobs to store. The fields of a ValidationError start with the job's position."""
+    prepare_one = prepare if checked else prepare_unchecked
     prepared: list[NewJob] = []
     for index, args in enumerate(jobs):
         try:
-            prepared.append(prepare(args, options, tasks))
+            prepared.append(prepare_one(args, options, tasks))
         except ValidationError as problem:
             raise at_position(problem, index) from problem
     return prepared
@@ -262,6 +303,9 @@ def prepare_alike(
         job_options = complete_options(options, kind, task, tasks)
         if DEPENDENT & job_options.keys() or (task is not None and task.concurrency is not None):
             return None
+        if "tags" not in options and has_templates(job_options.get("tags", ())):
+            return None
+        check_complete(job_options)
         texts, is_checked = (
             ([job.json for job in jobs], True) if args_type is Call else encode_all(args_type, jobs)
         )
@@ -322,6 +366,10 @@ def complete_options(
         job_options["metadata"] = check_metadata(
             {context.KEY: values, **job_options.get("metadata", {})}
         )
+    if "metadata" in job_options or link:
+        parent = CURRENT_JOB.get().metadata if link else {}
+        if metadata := context.with_scope(job_options.get("metadata", {}), parent):
+            job_options["metadata"] = metadata
     return job_options
 
 

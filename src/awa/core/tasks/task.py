@@ -21,7 +21,7 @@ from awa.core.job import Job
 from awa.core.json import plain_value
 from awa.core.options import Options, Sequential, UniqueOpts, check_options
 from awa.core.outcome import Backoff, DelayOf, check_backoff
-from awa.core.tasks.concurrency import Concurrency, KeyOf, check_order, concurrency
+from awa.core.tasks.concurrency import Concurrency, KeyOf, check_key_of, check_order, concurrency
 from awa.core.tasks.debounce import Debounce, Debouncing, debouncing
 from awa.core.tasks.origin import Origin, Portable
 from awa.core.units.times import in_seconds
@@ -278,6 +278,8 @@ class Tasks:
         is_workflow = getattr(handler, "is_workflow", False) is True
         debounce = debouncing(options, kind, signature, is_workflow=is_workflow)
         keys = concurrency(options.get("concurrency_key"), options.get("concurrency_limit"))
+        for tag in defaults.get("tags", ()):
+            check_key_of(tag, "tags")
         if defaults.get("sequential"):
             check_order(options)
         task: Task[Any] = Task(

@@ -15,7 +15,7 @@ from awa.core.formats.files import File, with_known_names
 from awa.core.formats.json_stream import objects_of
 from awa.core.json import to_json, with_long_integers
 from awa.core.options import JOB_OPTIONS, UNIQUE_OPTIONS, JobOptions, check_options
-from awa.core.tasks.prepare import prepare
+from awa.core.tasks.prepare import prepare_unchecked
 from awa.jobs.cli.stored_jobs import Copy, StoredJobs, refuse_placeholders
 from awa.toolkit.cli.values import kind_of, wrong
 
@@ -88,7 +88,7 @@ def one_job(
             "kind", "kind: is required", "set it in this line, or for all lines with --kind"
         )
     names = None if isinstance(document, Copy) or not applies else tuple(options)
-    return JobByName(*prepare(with_long_integers(args), options), names)
+    return JobByName(*prepare_unchecked(with_long_integers(args), options), names)
 
 
 def chunks(jobs: Iterable[JobByName]) -> Iterator[list[JobByName]]:

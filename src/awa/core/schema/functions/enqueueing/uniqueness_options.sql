@@ -40,6 +40,28 @@ LANGUAGE sql IMMUTABLE
     RETURN CASE WHEN length(p_recipe) = 42 THEN
         to_timestamp(('x' || encode(substr(p_recipe, 35), 'hex'))::bit(64)::bigint) END;
 
+-- Returns the values that the context in a job's metadata has for these keys, without nulls.
+-- params: the metadata; a JSON array of keys
+CREATE OR REPLACE FUNCTION awa.context_values(p_metadata jsonb, p_keys jsonb) RETURNS jsonb
+LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+    chosen jsonb := '{}';
+    given jsonb;
+BEGIN
+    FOR n IN 0 .. jsonb_array_length(p_keys) - 1 LOOP
+        given := p_metadata -> '_awa_context' -> (p_keys ->> n);
+        IF given <> 'null' THEN chosen := chosen || jsonb_build_object(p_keys ->> n, given); END IF;
+    END LOOP;
+    RETURN chosen;
+END $$;
+
+-- Returns a job's scope, such as {"tenant": "acme"}. It is empty if the job is nobody's work, and
+-- null if its producer has declared no scope.
+CREATE OR REPLACE FUNCTION awa.scope_of(p_metadata jsonb) RETURNS jsonb
+LANGUAGE sql IMMUTABLE
+    RETURN CASE WHEN jsonb_typeof(p_metadata -> '_awa_scope') = 'array'
+                THEN awa.context_values(p_metadata, p_metadata -> '_awa_scope') END;
+
 -- Encodes the uniqueness options of a job (see awa.check_unique_opts).
 -- params: kind, args, options, the time that decides the period (run_at of a new job, or now)
 -- Arguments are compared as jsonb prints them: the order of fields doesn't matter, but 1 and 1.0
