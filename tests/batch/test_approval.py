@@ -190,7 +190,7 @@ async def test_runner_that_waited_for_a_new_request_leaves_it_pending(
     wanted = (await users[0].cancel_mail())["id"]
     async with conn.transaction():
         operation = operation_from_row(await read.hold(conn, wanted))
-        await steps.begin(conn, operation, steps.StepContext(await lead(conn), 1))
+        await steps.begin(conn, operation, steps.StepContext(await lead(conn)))
     assert (await read.get(conn, wanted))["state"] == "pending"
 
 

@@ -13,6 +13,7 @@ from awa.core.query.redaction.masking import Mask, hidden_in_output
 from awa.core.query.searching import search
 from tests.batch.kit import WORK, add_jobs, new_runner, operate, run_to_end, undone, value
 from tests.batch.ordering import confirmed, delayed, finish, now, stalled
+from tests.fixtures.maintenance_tasks import store_retention
 
 pytestmark = pytest.mark.storage
 
@@ -277,9 +278,18 @@ async def test_report_says_until_when_the_leader_keeps_what_an_undo_needs(
     *, conn, pool, printed, console, kind, spec, start, days
 ):
     await add_jobs(conn, 1)
-    runner = await new_runner(conn, pool, failed_retention_hours=48)
+    await store_retention(conn, failed_retention_hours=48)
+    runner = await new_runner(conn, pool)
     operation = await operate(conn, runner, kind, spec, WORK)
     assert operation["undo_until"] == operation[start] + timedelta(days=days)
     words = f"until {operation['undo_until'].astimezone(UTC):%Y-%m-%d %H:%M} UTC"
     assert words in await printed(f"bulk watch {operation['id']}")
     assert (await console.get(f"/operations/{operation['id']}")).says(words)
+
+
+async def test_undo_period_follows_a_retention_that_was_shortened(conn, pool, printed):
+    await add_jobs(conn, 1)
+    operation = await operate(conn, await new_runner(conn, pool), "cancel", {}, WORK)
+    await store_retention(conn, failed_retention_hours=48)
+    until = (operation["started_at"] + timedelta(days=2)).astimezone(UTC)
+    assert f"until {until:%Y-%m-%d %H:%M} UTC" in await printed(f"bulk watch {operation['id']}")

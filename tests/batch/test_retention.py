@@ -13,6 +13,7 @@ from awa.batch.submitting.submit import submit
 from awa.core.db.pool import Pool
 from awa.core.errors import NotFound, ValidationError
 from tests.batch.kit import Conn, Row, add_jobs, new_runner, operate, value
+from tests.fixtures.maintenance_tasks import store_retention
 
 LEFT = """
     SELECT (SELECT count(*) FROM awa.batch_operations),
@@ -71,7 +72,8 @@ async def test_deletion_of_an_operation_continues_in_the_next_run(
 
 
 async def test_retention_of_operations_is_a_setting(conn: Conn, pool: Pool) -> None:
-    runner = await new_runner(conn, pool, batch_op_retention_days=2.5)
+    await store_retention(conn, batch_op_retention_days=2.5)
+    runner = await new_runner(conn, pool)
     operation = await done(conn, runner, 1, "a")
     assert operation["retention_until"] - operation["finalized_at"] == timedelta(days=2.5)
 

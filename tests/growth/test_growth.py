@@ -153,7 +153,7 @@ async def run_maintenance(meter: Meter, world: World, name: str, now: datetime |
     """Run a round of the leader in which every maintenance task is due."""
     conn = world.conn
     with meter.step(f"{name} round"):
-        params = {"stale_after_s": 3600, "check_s": 5, "keep_rules_s": 86_400, "undo_s": 600}
+        params = {"stale_after_s": 3600, "check_s": 5, "undo_s": 600}
         await run.row(conn, "maintenance/agenda", params)
     # The statistics skip their work after a long pause, such as the time since the setup.
     await conn.execute("UPDATE awa.activity_state SET until = now() - interval '1 minute'")

@@ -13,6 +13,7 @@ from awa.core.query.filter import JobFilter
 from awa.monitoring.diagnosing import diagnosis
 from awa.rules import maintenance_tasks
 from tests.batch import kit as batch
+from tests.fixtures.maintenance_tasks import store_retention
 from tests.rules.kit import create, end, get, held, take, take_ids
 
 PREDICATES = [
@@ -97,7 +98,7 @@ async def test_stored_rule_that_cannot_be_evaluated_is_named_and_stops_no_other_
     assert (await take_ids(world), await held(world)) == (other, costly)
     findings = await diagnosis.examine(world.conn, stale_after_s=60)
     assert [one.code for one in findings if str(rule) in one.title] == [code]
-    records = maintenance_tasks.Records(keep_s=60)
+    records = maintenance_tasks.Records()
     with caplog.at_level(logging.WARNING):
         await records.review(world.conn)
         await records.review(world.conn)
@@ -148,7 +149,8 @@ async def test_permanent_rule_keeps_only_the_records_that_it_needs(world, monkey
     running, *others = await take(world, queue="slow")
     await world.finish(others)
     for keep_s, kept in ((60, jobs[-4:]), (0, [])):
-        records = maintenance_tasks.Records(keep_s)
+        await store_retention(world.conn, batch_op_retention_days=keep_s / 86_400)
+        records = maintenance_tasks.Records()
         for _ in range(4):
             await records.review(world.conn)
         left = await world.fetch("SELECT ARRAY(SELECT job_id FROM awa.rule_jobs ORDER BY 1)")

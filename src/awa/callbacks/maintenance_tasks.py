@@ -4,14 +4,14 @@ from functools import partial
 
 from awa.callbacks.service import MAX_CALLBACKS, retain, time_out_due
 from awa.core.engine.maintaining.leases import MaintenanceTask
-from awa.core.engine.maintaining.maintenance_tasks import HOUR_S
+from awa.core.engine.maintaining.retention import WithRetention
 from awa.core.settings import Settings
 
 
 def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
     """Return the maintenance tasks for callbacks."""
-    keep_s = settings.callback_retention_hours * HOUR_S
+    deleting = WithRetention(lambda kept: partial(retain, keep_s=kept.callback))
     return [
         MaintenanceTask("callback-time-outs", 1.0, MAX_CALLBACKS, time_out_due),
-        MaintenanceTask("callback-retention", 60.0, MAX_CALLBACKS, partial(retain, keep_s=keep_s)),
+        MaintenanceTask("callback-retention", 60.0, MAX_CALLBACKS, deleting),
     ]

@@ -43,6 +43,15 @@ def _setting(default: float, least: float, greatest: float, *, about: str) -> An
     return field(default=default, metadata={"least": least, "greatest": greatest, "about": about})
 
 
+class _Default(float):
+    """The default of a setting that the database stores. Unlike a set value, it changes nothing."""
+
+
+def is_set(value: float) -> bool:
+    """Return whether a setting that the database stores has been set, even to its default."""
+    return not isinstance(value, _Default)
+
+
 def _text(*, is_secret: bool = False, about: str) -> Any:
     """Define a setting whose value is a text."""
     return field(default=None, repr=not is_secret, metadata={"about": about})
@@ -61,6 +70,9 @@ class Settings:
     names of durations end with their unit. The settings reference explains each field.
 
     `Settings(…)` ignores the environment. Use `Settings.from_env(…)` to override only some of it.
+
+    The database stores the retention periods that a worker or a maintenance process sets. A process
+    that leaves one of them out uses the stored period.
 
     Raises:
         ValidationError: If a value is invalid.
@@ -117,14 +129,16 @@ class Settings:
     )
 
     completed_retention_hours: float = _setting(
-        24.0, 0.01, 87_600, about="how long completed jobs are kept"
+        _Default(24), 0.01, 87_600, about="how long completed jobs are kept"
     )
-    result_retention_hours: float = _setting(24.0, 0.01, 87_600, about="how long results are kept")
+    result_retention_hours: float = _setting(
+        _Default(24), 0.01, 87_600, about="how long results are kept"
+    )
     failed_retention_hours: float = _setting(
-        720.0, 0.01, 87_600, about="how long failed and cancelled jobs are kept"
+        _Default(720), 0.01, 87_600, about="how long failed and cancelled jobs are kept"
     )
     callback_retention_hours: float = _setting(
-        168.0, 0.01, 87_600, about="how long resolved callbacks are kept"
+        _Default(168), 0.01, 87_600, about="how long resolved callbacks are kept"
     )
     callback_secret: str | None = _text(
         is_secret=True,
@@ -133,13 +147,13 @@ class Settings:
     )
     callback_url: str | None = _text(about="public address of `awa serve`, for callback URLs")
     dlq_retention_days: float = _setting(
-        90.0, 0.001, 36_500, about="how long dead letters are kept"
+        _Default(90), 0.001, 36_500, about="how long dead letters are kept"
     )
     batch_op_retention_days: float = _setting(
-        90.0, 0.001, 36_500, about="how long ended operations are kept"
+        _Default(90), 0.001, 36_500, about="how long ended operations are kept"
     )
     workflow_undo_minutes: float = _setting(
-        10.0,
+        _Default(10),
         0,
         10_080,
         about="how long a workflow waits for a child that an operation or a rule has cancelled",

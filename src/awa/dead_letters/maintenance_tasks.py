@@ -3,12 +3,12 @@
 from functools import partial
 
 from awa.core.engine.maintaining.leases import MaintenanceTask
-from awa.core.engine.maintaining.maintenance_tasks import DAY_S
+from awa.core.engine.maintaining.retention import WithRetention
 from awa.core.settings import Settings
 from awa.dead_letters.service import MAX_ROWS, retain
 
 
 def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
     """Return the maintenance tasks for dead letters."""
-    keep_s = settings.dlq_retention_days * DAY_S
-    return [MaintenanceTask("dlq-retention", 60.0, MAX_ROWS, partial(retain, keep_s=keep_s))]
+    deleting = WithRetention(lambda kept: partial(retain, keep_s=kept.dlq))
+    return [MaintenanceTask("dlq-retention", 60.0, MAX_ROWS, deleting)]

@@ -66,7 +66,7 @@ async def _examine(conn: Connection) -> tuple[list[Finding], list[Finding]]:
     running = await diagnosis.examine(conn, stale_after_s=settings.stale_after_s)
     if any(finding.code == "read_only" for finding in installed):
         running = [_while_read_only(finding) for finding in running]
-    return installed, running + await about_space(conn, settings.completed_retention_hours * 3600)
+    return installed, running + await about_space(conn)
 
 
 def _while_read_only(finding: Finding) -> Finding:

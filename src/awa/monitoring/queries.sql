@@ -319,14 +319,13 @@ SELECT g.opened_at FROM awa.ring g LEFT JOIN awa.ring_retention k ON true
 -- name: queues_keeping_slots
 -- Returns the queues that have the most old waiting jobs in slots with too many to copy.
 -- bound: the waiting jobs; the caller sets a time limit
--- params: keep_s (the retention of completed jobs, unless a leader has stored its own), carry_limit
+-- params: carry_limit
 WITH waiting AS (
     SELECT j.slot, j.queue, count(*) AS jobs, sum(count(*)) OVER (PARTITION BY j.slot) AS in_slot,
            row_number() OVER (PARTITION BY j.slot ORDER BY count(*) DESC) AS place
       FROM awa.lane_backlog_of(NULL, NULL) j
      WHERE j.slot <> (SELECT g.current_slot FROM awa.ring g)
-       AND j.ready_at < now() - make_interval(
-               secs => coalesce((SELECT k.keep_s FROM awa.ring_retention k), %(keep_s)s))
+       AND j.ready_at < now() - make_interval(secs => (SELECT awa.retention_s('completed')))
      GROUP BY j.slot, j.queue
 )
 SELECT w.queue, sum(w.jobs)::bigint AS jobs, count(*) AS slots,

@@ -9,6 +9,7 @@ from awa.core.db import run
 from awa.core.db.reading import run_query
 from awa.core.db.run import Connection
 from awa.core.engine.maintaining.leases import ONCE, MaintenanceTask
+from awa.core.engine.maintaining.retention import WithRetention
 from awa.core.logs import Log
 from awa.core.settings import Settings
 from awa.rules.defining import declarations
@@ -27,11 +28,11 @@ log = Log("awa.rules")
 
 def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
     """Return the maintenance tasks for rules. Ended rules are kept as long as operations."""
-    keep_s = settings.batch_op_retention_days * 86_400
+    deleting = WithRetention(lambda kept: partial(retain, keep_s=kept.batch_op))
     return [
         MaintenanceTask("rules", 0.5, STEP_MAX_JOBS, serve),
-        MaintenanceTask("rule-retention", 1.0, 1, partial(retain, keep_s=keep_s), CLOSE_MAX_MS),
-        MaintenanceTask("rule-records", 2.0, 1, Records(keep_s).review),
+        MaintenanceTask("rule-retention", 1.0, 1, deleting, CLOSE_MAX_MS),
+        MaintenanceTask("rule-records", 2.0, 1, Records().review),
         MaintenanceTask.of_statement(
             "confirmation-retention", 300.0, DELETE_MAX_ROWS, "rules/forget_confirmations"
         ),
@@ -53,8 +54,7 @@ async def serve(conn: Connection, now: datetime | None = None) -> int:
 class Records:
     """Goes through the records of the active rules, a page of each at a time."""
 
-    def __init__(self, keep_s: float) -> None:
-        self._keep_s = keep_s
+    def __init__(self) -> None:
         self._after: dict[UUID, int] = {}
         self._logged: set[UUID] = set()
 
@@ -69,7 +69,8 @@ class Records:
             if row["id"] not in self._logged:
                 log.warning("%s. %s", row["title"], row["detail"])
         self._logged = {row["id"] for row in troubled}
-        limits = {"limit": DELETE_MAX_ROWS, "keep_s": self._keep_s, "keep_jobs": SHOWN_JOBS}
+        keep_s = await run.value(conn, "awa.deletion_age_s", {"name": "batch_op"}) if active else 0
+        limits = {"limit": DELETE_MAX_ROWS, "keep_s": keep_s, "keep_jobs": SHOWN_JOBS}
         has_more = False
         for rule, after in self._after.items():
             params = {"rule": rule, "after": after, **limits}
@@ -82,7 +83,8 @@ class Records:
 async def retain(conn: Connection, *, keep_s: float, now: datetime | None = None) -> int:
     """Close one ended rule or delete some old records. Returns 1 if there may be more to do."""
     if (ended := await run.value(conn, "rules/unclosed")) is not None:
-        await run.rows(conn, "awa.close_rule", {"id": ended, "retention_s": keep_s})
+        retention_s = await run.value(conn, "awa.retention_s", {"name": "batch_op"})
+        await run.rows(conn, "awa.close_rule", {"id": ended, "retention_s": retention_s})
         return 1
     params = {"keep_s": keep_s, "limit": DELETE_MAX_ROWS, "now": now}
     return int(await run.value(conn, "rules/delete_old", params))

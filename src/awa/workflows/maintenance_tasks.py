@@ -7,7 +7,7 @@ from typing import Final
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.engine.maintaining.leases import MaintenanceTask, RunOnce
-from awa.core.settings import Settings
+from awa.core.settings import Settings, is_set
 from awa.workflows.service import ADVANCE_MAX_ROWS, advance_unread
 
 CHORES_MAX_ROWS: Final = 1_000
@@ -28,8 +28,16 @@ def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
 
 async def do_chores(conn: Connection, now: datetime | None = None, *, settings: Settings) -> int:
     """Pass changes of workflows on to a chunk of their children and journals. Returns its size."""
-    params = {"limit": CHORES_MAX_ROWS, "undo_s": settings.workflow_undo_minutes * 60.0, "now": now}
+    if (undo_s := undo_s_of(settings)) is None:
+        undo_s = await run.value(conn, "awa.workflow_undo_s")
+    params = {"limit": CHORES_MAX_ROWS, "undo_s": undo_s, "now": now}
     return int(await run.value(conn, "awa.do_workflow_chores", params))
+
+
+def undo_s_of(settings: Settings) -> float | None:
+    """Return the time for undoing the cancellation of a child, or None to keep the stored time."""
+    minutes = settings.workflow_undo_minutes
+    return minutes * 60.0 if is_set(minutes) else None
 
 
 def _orphan_finder() -> RunOnce:

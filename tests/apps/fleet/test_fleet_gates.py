@@ -93,7 +93,7 @@ async def test_verdict_waits_for_a_part_that_is_new_or_unreachable(
         """UPDATE awa.batch_operations SET state = 'running',
                   trial = trial || '{"state": "watching", "succeeded": 2}'""",
     )
-    context = StepContext(LeaseGuard(uuid4(), None), 1)
+    context = StepContext(LeaseGuard(uuid4(), None))
 
     async def judged() -> str:
         await judge_parts(fleet._databases, wanted, context)

@@ -247,7 +247,7 @@ async def test_periodic_maintenance_task_is_skipped_until_it_has_something_to_lo
 
 
 async def test_agenda_names_only_maintenance_tasks_that_exist(conn: AsyncConnection[Any]) -> None:
-    params = {"stale_after_s": 30.0, "check_s": 10.0, "keep_rules_s": 60, "undo_s": 600.0}
+    params = {"stale_after_s": 30.0, "check_s": 10.0, "undo_s": 600.0}
     agenda = await run.row(conn, "maintenance/agenda", params)
     named = {*agenda.pop("needless"), *agenda} - {rounds.BATCH_OPERATIONS}
     assert named < {maintenance_task.name for maintenance_task in maintenance_tasks(Settings())}

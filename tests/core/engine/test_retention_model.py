@@ -148,7 +148,7 @@ async def model(request, world, client, connect, monkeypatch) -> Installation:
     model = Installation(world, client, await World.on(await connect()), seed=request.param)
     monkeypatch.setattr(leader, "SLOT_MAX_BYTES", 0)
     monkeypatch.setattr(leader, "prune_slot", partial(leader.prune_slot, carry_limit=10))
-    monkeypatch.setattr(space_findings, "overdue_query", lambda: overdue.query(0, model.now))
+    monkeypatch.setattr(space_findings, "overdue_query", lambda: overdue.query(model.now))
     return model
 
 

@@ -7,6 +7,7 @@ import pytest
 from awa.core.engine.maintaining import maintenance_tasks
 from awa.monitoring.diagnosing.space_findings import about_space
 from tests.fixtures.engine import World
+from tests.fixtures.maintenance_tasks import store_retention
 
 pytestmark = pytest.mark.lanes
 
@@ -135,7 +136,8 @@ async def test_slots_are_reused_in_turn(world: World) -> None:
 
 async def test_backlog_keeps_only_its_own_slot(world: World) -> None:
     await world.enqueue(maintenance_tasks.CARRY_LIMIT + 1, queue="old")
-    assert await about_space(world.conn, 0) == []
+    await store_retention(world.conn, completed_retention_hours=0)
+    assert await about_space(world.conn) == []
     opened = []
     for _ in range(10):
         closed = await current(world)
@@ -145,8 +147,9 @@ async def test_backlog_keeps_only_its_own_slot(world: World) -> None:
         assert await world.prune(closed) == ("pruned" if closed else "live")
         opened.append(await current(world))
     assert opened == [1, 2, 3, 4, 5, 6, 7, 1, 2, 3]
-    assert [finding.queues for finding in await about_space(world.conn, 0)] == [("old",)]
-    assert await about_space(world.conn, YEAR_S) == []
+    assert [finding.queues for finding in await about_space(world.conn)] == [("old",)]
+    await store_retention(world.conn, completed_retention_hours=8760)
+    assert await about_space(world.conn) == []
 
 
 async def test_kept_space_is_judged_by_the_retention_of_the_leader(
@@ -155,10 +158,10 @@ async def test_kept_space_is_judged_by_the_retention_of_the_leader(
     monkeypatch.setattr(maintenance_tasks, "SLOT_MAX_BYTES", 0)
     await world.enqueue(maintenance_tasks.CARRY_LIMIT + 1, queue="old")
     assert await maintenance_tasks.rotate_due(0, world.conn)
-    assert [finding.queues for finding in await about_space(world.conn, YEAR_S)] == [("old",)]
+    assert [finding.queues for finding in await about_space(world.conn)] == [("old",)]
     await world.enqueue()
     await maintenance_tasks.rotate_due(YEAR_S, world.conn)
-    assert await about_space(world.conn, 0) == []
+    assert await about_space(world.conn) == []
 
 
 async def test_backlog_that_grows_in_every_slot_does_not_end_retention(world: World) -> None:

@@ -1,10 +1,10 @@
 -- name: agenda
 -- Returns when the leader's maintenance tasks have work.
 -- bound: the bound of awa.agenda and awa.deadline_passed
--- params: the parameters of awa.agenda, and check_s (seconds until the next check)
+-- params: stale_after_s and undo_s (see awa.agenda), check_s (seconds until the next check)
 SELECT * FROM awa.agenda(
     %(stale_after_s)s, awa.deadline_passed(clock_timestamp() + make_interval(secs => %(check_s)s)),
-    %(keep_rules_s)s, %(undo_s)s)
+    awa.deletion_age_s('batch_op'), %(undo_s)s)
 
 
 -- name: close_barrier

@@ -23,6 +23,7 @@ from awa.core.engine.observing import metrics
 from awa.core.engine.working.idle import ANNOUNCED_SLEEP_S, PollPolicy, Sleeper
 from awa.core.settings import Settings
 from awa.core.support.waiting import Backoff, wait
+from awa.workflows.maintenance_tasks import undo_s_of
 
 BACKOFF_MAX_S: Final = 30.0
 # Added to the statement timeout before a maintenance task without any response is cancelled.
@@ -70,6 +71,8 @@ class TaskSchedule:
     def ended(self, began_s: float, count: int) -> None:
         """Plan the next run after a successful one."""
         interval_s = self.task.interval_s
+        if self.task.pace_s:
+            interval_s = min(interval_s, self.task.pace_s())
         self.failures = 0
         self.alone = (
             count > 0
@@ -117,8 +120,7 @@ class Rounds:
         self._params = {
             "stale_after_s": settings.runtime_stale_s,
             "check_s": ANNOUNCED_SLEEP_S,
-            "keep_rules_s": settings.batch_op_retention_days * 86_400,
-            "undo_s": settings.workflow_undo_minutes * 60.0,
+            "undo_s": undo_s_of(settings),
         }
 
     async def run(self) -> None:

@@ -187,8 +187,7 @@ async def change_operation(
             case "running":
                 return await service.resume(target, id, **author)
             case "cancelling":
-                days = served(request).settings.batch_op_retention_days
-                return await service.cancel(target, id, **author, retention_days=days)
+                return await service.cancel(target, id, **author)
             case None:
                 return await service.get(target, id)
 
@@ -392,8 +391,5 @@ async def reject_operation(
     request: Request, id: OperationId, body: Reason = NO_REASON
 ) -> rows.Operation:
     """Reject and cancel an operation. Returns 409 if it doesn't wait for an approval."""
-    days = served(request).settings.batch_op_retention_days
     async with target_of(request, Use.URGENT) as target:
-        return await service.reject(
-            target, id, actor=actor_of(request).name, reason=body.reason, retention_days=days
-        )
+        return await service.reject(target, id, actor=actor_of(request).name, reason=body.reason)

@@ -55,8 +55,7 @@ async def approve(
 @in_session
 async def reject(session: Session, operation_id: OperationId, reason: Reason = None) -> None:
     """Reject an operation that waits for an approval, which ends it."""
-    days = session.client.settings.batch_op_retention_days
-    row = await session.call(service.reject, operation_id, reason=reason, retention_days=days)
+    row = await session.call(service.reject, operation_id, reason=reason)
     session.out.result(row, f"Operation {operation_id} is rejected.")
 
 

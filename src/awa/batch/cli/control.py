@@ -82,8 +82,7 @@ async def stop(session: Session, operation_id: OperationId, reason: Reason = Non
     Its state becomes cancelled. Changed jobs stay changed, unless you undo it. If it holds its
     jobs, the stop releases them.
     """
-    days = session.client.settings.batch_op_retention_days
-    row = await session.call(service.cancel, operation_id, reason=reason, retention_days=days)
+    row = await session.call(service.cancel, operation_id, reason=reason)
     if session.out.as_json:
         session.out.json(row)
     state = "stopping after its current chunk" if row["state"] == "cancelling" else row["state"]

@@ -134,10 +134,7 @@ class ControllingMethods(ClientBase):
             Conflict: If the operation isn't waiting for an approval.
             Forbidden: If your database role isn't an operator.
         """
-        retention_days = self.settings.batch_op_retention_days
-        return await service.reject(
-            self._databases, operation_id, reason=reason, retention_days=retention_days
-        )
+        return await service.reject(self._databases, operation_id, reason=reason)
 
     async def set_approval_policy(
         self,

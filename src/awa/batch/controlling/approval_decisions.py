@@ -16,7 +16,6 @@ from awa.batch.undoing.undo import UndoTarget, undos_of
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import Conflict, Forbidden
-from awa.core.settings import Settings
 from awa.core.units.formatting import quantity
 
 
@@ -67,14 +66,10 @@ async def _refuse_outgrown(conn: Connection, operation: BatchOperation) -> None:
 async def reject(
     conn: Connection,
     operation_id: UUID,
-    *,
-    retention_days: float | None = None,
     **author: Unpack[Author],
 ) -> Operation:
     """Reject a request, and return the cancelled operation. Raises `NotFound`, `Conflict`."""
-    if retention_days is None:
-        retention_days = Settings.from_env().batch_op_retention_days
-    params = {"id": operation_id, "retention_days": retention_days, **checked_author(**author)}
+    params = {"id": operation_id, "retention_days": None, **checked_author(**author)}
     await _check_role(conn)
     async with conn.transaction():
         operation = await read.locked(conn, operation_id)

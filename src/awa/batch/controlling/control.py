@@ -49,7 +49,6 @@ async def cancel(
     conn: Connection,
     operation_id: UUID | str,
     *,
-    retention_days: float | None = None,
     now: datetime | None = None,
     **author: Unpack[Author],
 ) -> Operation:
@@ -64,9 +63,7 @@ async def cancel(
         _refuse_if_completing(operation, after)
         check_operation_move(operation.state, after)  # before the count, which takes time
         await held_jobs.store_count(conn, operation)
-        await set_state(
-            conn, operation, after, **attribution, retention_days=retention_days, now=now
-        )
+        await set_state(conn, operation, after, **attribution, now=now)
     await release_parked(conn, operation)
     return await read.get(conn, operation_id)
 

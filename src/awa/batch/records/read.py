@@ -28,11 +28,7 @@ from awa.core.db.run import Connection
 from awa.core.errors import Conflict, NotFound, invalid_field
 from awa.core.paging import BY_JOB, BY_TIME
 from awa.core.query.redaction.stored_filters import mask_filters
-from awa.core.settings import Settings
 from awa.core.states import JobState
-
-HOUR_S = 3_600.0
-DAY_S = 86_400.0
 
 
 async def hold(conn: Connection, operation_id: UUID | str) -> Operation:
@@ -57,8 +53,6 @@ async def set_state(
     reason: str | None = None,
     error: str | None = None,
     runner: UUID | None = None,
-    retention_days: float | None = None,
-    settings: Settings | None = None,
     now: datetime | None = None,
 ) -> BatchOperation:
     """Change the state of a locked operation. If `actor` is None, the event contains the
@@ -71,10 +65,8 @@ async def set_state(
     retention_s = None
     kept_s = None
     if final:
-        settings = settings or Settings.from_env()
-        days = settings.batch_op_retention_days if retention_days is None else retention_days
-        retention_s = days * DAY_S
-        kept_s = jobs_kept_s(operation.op_kind, settings)
+        retention_s = await run.value(conn, "awa.retention_s", {"name": "batch_op"})
+        kept_s = await jobs_kept_s(conn, operation.op_kind)
         if operation.pending:
             await run.row(conn, "awa.settle_last_attempts", {"operation": operation.id})
         await remaining.store(conn, operation)
@@ -98,13 +90,14 @@ async def set_state(
     return operation_from_row(row)
 
 
-def jobs_kept_s(op_kind: str, settings: Settings) -> float | None:
+async def jobs_kept_s(conn: Connection, op_kind: str) -> float | None:
     """Return how long jobs are kept after this kind has changed them, if it ends them."""
     changes = KINDS.get(op_kind, Kind).changes
     states = changes.states if changes else ()
-    if JobState.CANCELLED in states:
-        return settings.failed_retention_hours * HOUR_S
-    return settings.dlq_retention_days * DAY_S if DEAD_LETTER in states else None
+    if JobState.CANCELLED not in states and DEAD_LETTER not in states:
+        return None
+    period = "failed" if JobState.CANCELLED in states else "dlq"
+    return float(await run.value(conn, "awa.retention_s", {"name": period}))
 
 
 def no_such_operation(operation_id: object) -> NotFound:

@@ -10,7 +10,6 @@ from awa.batch.rows import Operation
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.fleet.gather import as_databases, only
-from awa.core.settings import Settings
 from awa.core.units.formatting import format_span, with_zone
 from awa.toolkit.fleet import Target, each
 
@@ -22,10 +21,12 @@ async def in_words(target: Target, operation: Operation) -> str | None:
     started_at = operation["started_at"] or operation["submitted_at"]
     if kept_until is None:
         return None
-    until = operation.get("undo_until")
-    if until is None:  # a rule or an older release has written the record
-        keep_s = jobs_kept_s(operation["op_kind"], Settings.from_env())
-        until = min(kept_until, started_at + timedelta(seconds=keep_s)) if keep_s else kept_until
+    databases = only(as_databases(target), parts_of(operation))
+    # A rule stores no `undo_until`, and the retention may have been shortened since the end.
+    until = operation.get("undo_until") or kept_until
+    kept = await each(databases, lambda conn: jobs_kept_s(conn, operation["op_kind"]))
+    for keep_s in filter(None, kept.values()):
+        until = min(until, started_at + timedelta(seconds=keep_s))
     moment = with_zone(until.astimezone(UTC), "%Y-%m-%d %H:%M")
     if until >= kept_until:
         text = f"until {moment}"
@@ -35,10 +36,10 @@ async def in_words(target: Target, operation: Operation) -> str | None:
         text = f"until {moment}, when its jobs are deleted"
     else:
         text = f"only for the jobs that still exist, because their retention ended at {moment}"
-    if kind.descendants == "cancelled":
-        databases = only(as_databases(target), parts_of(operation))
-        if periods := list(filter(None, (await each(databases, _of_workflows)).values())):
-            text += f"; for workflows and their children, within {format_span(min(periods))}"
+    if kind.descendants == "cancelled" and (
+        periods := list(filter(None, (await each(databases, _of_workflows)).values()))
+    ):
+        text += f"; for workflows and their children, within {format_span(min(periods))}"
     return text
 
 

@@ -162,10 +162,7 @@ class Runner:
 
         `now` replaces the database's time in tests.
         """
-        retention_days = self._settings.batch_op_retention_days
-        context = StepContext(
-            self._guard, retention_days, now, is_leader=self._only is None, settings=self._settings
-        )
+        context = StepContext(self._guard, now, is_leader=self._only is None)
         # The block commits a transaction that is still open, or rolls it back after an error.
         async with self._borrow() as conn:
             began_s = time.monotonic()

@@ -41,7 +41,6 @@ from awa.core.engine.confirm import confirm_rule
 from awa.core.engine.maintaining.leases import Guard
 from awa.core.errors import Conflict, ValidationError
 from awa.core.query.operations import check_kept
-from awa.core.settings import Settings
 from awa.core.support.batch_size import AdaptiveBatchSize
 
 COUNT_MAX_MS: Final = 60_000
@@ -51,14 +50,11 @@ ERROR_BUDGET_ITEMS: Final = 50
 
 @dataclass(frozen=True, slots=True)
 class StepContext:
-    """The leader's guard, the retention of ended operations, and the time, for all steps."""
+    """The leader's guard and the time, for all steps."""
 
     guard: Guard
-    retention_days: float
     now: datetime | None = None
     is_leader: bool = True
-    settings: Settings | None = None
-    """For the retention of jobs. None: the settings of the environment."""
 
     @property
     def actor(self) -> str:
@@ -83,8 +79,6 @@ class StepContext:
             reason=reason,
             error=error,
             runner=self.guard.holder,
-            retention_days=self.retention_days,
-            settings=self.settings,
             now=self.now,
         )
         if self.is_leader and after is not OperationState.RUNNING:

@@ -281,8 +281,10 @@ END $$;
 -- Rejects a request, which cancels its operation.
 -- moves: pending -> cancelled
 -- params: the operation; a reason; the actor, if a trusted role calls it; how long it is kept
+--         (null: the stored retention)
 CREATE OR REPLACE FUNCTION awa.reject_batch_operation(
-    id uuid, reason text DEFAULT NULL, actor text DEFAULT NULL, retention_days float8 DEFAULT 90)
+    id uuid, reason text DEFAULT NULL, actor text DEFAULT NULL,
+    retention_days float8 DEFAULT NULL)
 RETURNS void
 LANGUAGE plpgsql VOLATILE SECURITY DEFINER AS $$
 DECLARE
@@ -291,7 +293,8 @@ DECLARE
 BEGIN
     UPDATE awa.batch_operations o
        SET state = 'cancelled', wait_until = NULL, updated_at = now_, finalized_at = now_,
-           retention_until = now_ + make_interval(secs => retention_days * 86400),
+           retention_until = now_ + make_interval(
+               secs => coalesce(retention_days * 86400, awa.retention_s('batch_op'))),
            approval = request || jsonb_build_object(
                'state', 'rejected', 'answered_by', awa.acting_person(actor), 'answered_at', now_,
                'answer', reject_batch_operation.reason)

@@ -11,7 +11,6 @@ from awa.core.engine.maintaining import overdue
 from awa.core.engine.maintaining.maintenance_tasks import CARRY_LIMIT
 from awa.core.errors import TooSlow
 from awa.core.query.searching.search_words import word
-from awa.core.settings import Settings
 from awa.core.units.formatting import format_span, quantity, size
 from awa.monitoring.findings import Finding, Severity
 from awa.toolkit.hints import PSQL
@@ -19,7 +18,7 @@ from awa.toolkit.hints import PSQL
 
 def overdue_query() -> Query[list[Row]]:
     """Return the query for the fact `overdue`."""
-    return overdue.query(Settings.from_env().completed_retention_hours * 3600)
+    return overdue.query()
 
 
 def about_overdue(facts: Mapping[str, Any]) -> Iterator[Finding]:
@@ -53,9 +52,9 @@ def _list_waiting(queue: str) -> str:
     return "awa job list " + shlex.quote(f"{word('queue', queue)} state:available")
 
 
-async def about_space(conn: Connection, keep_s: float) -> list[Finding]:
+async def about_space(conn: Connection) -> list[Finding]:
     """Return a finding for each queue with the most waiting jobs in a slot that can't be freed."""
-    params = {"keep_s": keep_s, "carry_limit": CARRY_LIMIT}
+    params = {"carry_limit": CARRY_LIMIT}
     try:
         async with bounded(conn, "counting old waiting jobs", "try again"):
             rows = await run.rows(conn, "monitoring/queues_keeping_slots", params)

@@ -6,7 +6,7 @@ next chunk.
 """
 
 import sys
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Final, NamedTuple, Protocol, Self
@@ -96,6 +96,7 @@ class MaintenanceTask:
     statement_max_ms: int = STATEMENT_MAX_MS
     first_interval_s: float | None = None  # the interval until a run has found work
     keeps_pace: bool = False  # whether it keeps its interval while it finds no work
+    pace_s: Callable[[], float] | None = None  # returns a shorter interval, if it needs one now
 
     @classmethod
     def of_statement(

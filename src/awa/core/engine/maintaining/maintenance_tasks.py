@@ -3,6 +3,7 @@
 Each task returns how much it did. If that reaches its limit, it runs again at once.
 """
 
+import math
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime
@@ -20,6 +21,7 @@ from awa.core.engine.maintaining.clock import DatabaseClock
 from awa.core.engine.maintaining.lane_kinds import KINDS_READ_MAX_JOBS, LaneKinds
 from awa.core.engine.maintaining.leases import ONCE, MaintenanceTask, RunOnce
 from awa.core.engine.maintaining.overdue import OverdueLog
+from awa.core.engine.maintaining.retention import WithRetention
 from awa.core.engine.maintaining.standbys import UnlessStandbyReads
 from awa.core.engine.observing import metrics
 from awa.core.engine.working import results
@@ -29,7 +31,6 @@ from awa.core.units.formatting import quantity
 
 log = Log("awa")
 
-HOUR_S: Final = 3600
 DAY_S: Final = 86_400
 PROMOTE_MAX_JOBS: Final = 2_000
 ADMIT_MAX_KEYS: Final = 1_000
@@ -48,14 +49,17 @@ PRUNE_STATEMENT_MAX_MS: Final = 30_000
 def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
     """Return the maintenance tasks of the engine."""
     clock = DatabaseClock()
-    completed_s = settings.completed_retention_hours * HOUR_S
-    failed_s = settings.failed_retention_hours * HOUR_S
-    results_s = settings.result_retention_hours * HOUR_S
     stale_s = settings.runtime_stale_s
     stranded_s = min(stale_s / 2, stranded.INTERVAL_MAX_S)
-    deletion_s = max(0.5, min(60, slot_age_s(completed_s, SLOTS) / 10))
-    pruning = UnlessStandbyReads("prune", partial(prune, completed_s), of_ring=True)
-    expiring = UnlessStandbyReads("result-retention", partial(results.expire, keep_s=results_s))
+    pruning = WithRetention(lambda kept: partial(prune, kept.completed))
+    expiring = WithRetention(lambda kept: partial(results.expire, keep_s=kept.result))
+    rotating = WithRetention(lambda kept: partial(rotate_due, kept.completed))
+    deleting = WithRetention(lambda kept: partial(delete_jobs, kept.failed, kept.completed))
+
+    def pace_s(task: WithRetention) -> float:
+        """Return a tenth of a slot's age, so that a short retention is on time too."""
+        return max(0.5, slot_age_s(task.latest.completed, SLOTS) / 10) if task.latest else math.inf
+
     return [
         MaintenanceTask("promotion", 0.2, PROMOTE_MAX_JOBS, promote_due),
         MaintenanceTask("admission", 0.5, ADMIT_MAX_KEYS, Admission()),
@@ -71,22 +75,31 @@ def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
         replace(statistics_task.TASK, run_once=reading_ring(statistics_task.TASK.run_once)),
         MaintenanceTask("restore", 60.0, ONCE, partial(repair_after_restore, clock=clock)),
         MaintenanceTask(
-            "rotation", min(30, deletion_s), ONCE, partial(rotate_due, completed_s), keeps_pace=True
+            "rotation", 30.0, ONCE, rotating, keeps_pace=True, pace_s=partial(pace_s, rotating)
         ),
-        MaintenanceTask("prune", deletion_s, 1, pruning, PRUNE_STATEMENT_MAX_MS, keeps_pace=True),
-        MaintenanceTask("result-retention", 30.0, 1, expiring),
         MaintenanceTask(
-            "job-retention",
-            deletion_s,
-            DELETE_MAX_JOBS,
-            partial(delete_jobs, failed_s, completed_s),
+            "prune",
+            60.0,
+            1,
+            UnlessStandbyReads("prune", pruning, of_ring=True),
+            PRUNE_STATEMENT_MAX_MS,
+            keeps_pace=True,
+            pace_s=partial(pace_s, pruning),
         ),
-        MaintenanceTask("overdue-deletion", deletion_s, ONCE, OverdueLog(completed_s)),
+        MaintenanceTask(
+            "result-retention", 30.0, 1, UnlessStandbyReads("result-retention", expiring)
+        ),
+        MaintenanceTask(
+            "job-retention", 60.0, DELETE_MAX_JOBS, deleting, pace_s=partial(pace_s, deleting)
+        ),
+        MaintenanceTask(
+            "overdue-deletion", 60.0, ONCE, OverdueLog(), pace_s=partial(pace_s, rotating)
+        ),
         MaintenanceTask(
             "follow-up-retention",
             60.0,
             DELETE_MAX_HOOKS,
-            partial(delete_expired_hooks, keep_s=failed_s),
+            WithRetention(lambda kept: partial(delete_expired_hooks, keep_s=kept.failed)),
         ),
         MaintenanceTask.of_statement(
             "session-retention", 60.0, 1_000, "maintaining/forget_sessions"
@@ -95,11 +108,7 @@ def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
             "runtime-retention", 300.0, 500, "maintaining/forget_runtimes", keep_s=DAY_S
         ),
         MaintenanceTask.of_statement(
-            "release-retention",
-            300.0,
-            500,
-            "maintaining/forget_past_runtimes",
-            keep_s=max(completed_s, failed_s),
+            "release-retention", 300.0, 500, "maintaining/forget_past_runtimes"
         ),
     ]
 

@@ -25,7 +25,7 @@ DELETE FROM awa.runtimes r
 -- moves: deletes rows of awa.past_runtimes and awa.releases
 -- index: past_runtimes (ended_at) and (release), runtimes_by_release, finished_jobs (finalized_at)
 -- bound: limit rows, and the releases
--- params: keep_s (the longest retention of jobs), limit, now (null: the clock)
+-- params: limit, now (null: the clock)
 -- Dead letters and jobs with `keep` can stay for any time, so the oldest ended job decides as well.
 -- A job can end after its runtime, for example when it is cancelled while it waits for a retry.
 WITH unused AS (
@@ -46,7 +46,8 @@ DELETE FROM awa.past_runtimes p
        SELECT k.id FROM awa.past_runtimes k
         WHERE k.ended_at < least(coalesce(%(now)s::timestamptz, now()),
                                  (SELECT min(f.finalized_at) FROM awa.finished_jobs f))
-                           - make_interval(secs => %(keep_s)s)
+                           - make_interval(secs => (SELECT greatest(awa.deletion_age_s('completed'),
+                                                                    awa.deletion_age_s('failed'))))
         ORDER BY k.ended_at LIMIT %(limit)s FOR UPDATE SKIP LOCKED))
 
 

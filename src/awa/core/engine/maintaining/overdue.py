@@ -32,9 +32,9 @@ class Delay(NamedTuple):
     next_step: str
 
 
-def query(keep_s: float, now: datetime | None = None) -> Query[list[Row]]:
-    """Return the query for `delays`. `keep_s` applies until a leader has stored its retention."""
-    return Query("maintaining/overdue_deletions", {"keep_s": keep_s, "now": now}, list)
+def query(now: datetime | None = None) -> Query[list[Row]]:
+    """Return the query for `delays`."""
+    return Query("maintaining/overdue_deletions", {"now": now}, list)
 
 
 def set_gauge(rows: list[Row]) -> None:
@@ -132,13 +132,12 @@ class OverdueLog:
     It is separate from pruning, so that it also reports a prune that fails or doesn't run.
     """
 
-    keep_s: float
     _logged_s: dict[tuple[str, str | None], float] = field(default_factory=dict)
 
     async def __call__(self, conn: Connection, now: datetime | None = None) -> int:
         """Check the oldest completed jobs, and update the gauge."""
         queries: dict[str, Query[Any]] = {
-            "overdue": query(self.keep_s, now),
+            "overdue": query(now),
             "standby": standbys.wait_query(),
         }
         facts = await run_queries(conn, queries)

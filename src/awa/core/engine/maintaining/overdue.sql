@@ -3,12 +3,11 @@
 -- keeps them. awa.overdue_slots describes the causes.
 -- index: finished_jobs_completed; the indexes of awa.overdue_slots
 -- bound: one job of each slot, and two with a row of their own
--- params: keep_s (the retention of completed jobs, unless a leader has stored its own), now (null:
---         the clock)
+-- params: now (null: the clock)
 -- Jobs may stay a sixth longer than their retention, and the leader needs time to delete them.
 WITH retention AS (
-    SELECT make_interval(secs => coalesce((SELECT k.keep_s FROM awa.ring_retention k), %(keep_s)s))
-           AS keep, coalesce(%(now)s::timestamptz, now()) AS now
+    SELECT make_interval(secs => awa.retention_s('completed')) AS keep,
+           coalesce(%(now)s::timestamptz, now()) AS now
 ), limits AS MATERIALIZED (
     SELECT r.keep, r.now - r.keep AS keep_from, g.grace,
            r.now - r.keep - r.keep / 6 - g.grace AS due_before

@@ -1,0 +1,112 @@
+"""The database stores the retention, so it doesn't matter which process leads."""
+
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from uuid import uuid4
+
+import pytest
+
+import awa
+from awa.apps.maintenance.maintenance import maintenance_tasks
+from awa.core.engine.maintaining import retention
+from awa.core.engine.working import runtimes
+from awa.workflows.maintenance_tasks import do_chores
+from tests.fixtures.maintenance_tasks import maintenance_task
+
+HOUR_S, DAY_S = 3600, 86_400
+PERIODS = pytest.mark.parametrize("period", retention.SETTINGS)
+
+
+async def start(conn, **settings):
+    runtime_id = uuid4()
+    await runtimes.register(conn, runtime_id, ["maintenance"], {})
+    await retention.declare(conn, runtime_id, awa.Settings(**settings))
+    return runtime_id
+
+
+async def kept_s(conn, period):
+    return getattr(await retention.in_force(conn), period)
+
+
+async def pass_time(conn, interval):
+    await conn.execute(
+        """UPDATE awa.runtimes SET started_at = started_at - %(by)s,
+                                   heartbeat_at = heartbeat_at - %(by)s""",
+        {"by": interval},
+    )
+
+
+def test_every_retention_setting_is_stored():
+    settings = {name for name in awa.Settings.__slots__ if "retention" in name}
+    assert settings == {setting for setting, _ in retention.SETTINGS.values()}
+
+
+@PERIODS
+async def test_period_changes_only_when_a_process_sets_it(conn, period):
+    setting, unit_s = retention.SETTINGS[period]
+    default = float(getattr(awa.Settings(), setting))
+    assert await kept_s(conn, period) == default * unit_s
+    await runtimes.stop(conn, await start(conn, **{setting: 9000}))
+    await conn.execute("DELETE FROM awa.runtimes")
+    await start(conn)
+    assert await kept_s(conn, period) == 9000 * unit_s
+    await start(conn, **{setting: default})
+    assert await kept_s(conn, period) == default * unit_s
+
+
+async def test_variable_counts_as_set_in_a_copy_of_the_settings(conn):
+    await runtimes.stop(conn, await start(conn, dlq_retention_days=400, result_retention_hours=99))
+    settings = awa.Settings.from_env({"AWA_DLQ_RETENTION_DAYS": "90"})
+    await retention.declare(conn, await start(conn), replace(settings, pool_max_size=3))
+    assert (await kept_s(conn, "dlq"), await kept_s(conn, "result")) == (90 * DAY_S, 99 * HOUR_S)
+
+
+async def test_longer_period_wins_until_its_process_has_been_gone_for_a_while(conn, caplog):
+    longer = await start(conn, failed_retention_hours=9000)
+    await start(conn, failed_retention_hours=1)
+    assert "AWA_FAILED_RETENTION_HOURS stays" in caplog.text
+    await conn.execute("UPDATE awa.runtimes SET heartbeat_at = clock_timestamp()")
+    await runtimes.stop(conn, longer)
+    assert await kept_s(conn, "failed") == 9000 * HOUR_S, "it may only be restarting"
+    await pass_time(conn, timedelta(minutes=11))
+    assert await kept_s(conn, "failed") == HOUR_S
+
+
+async def test_leader_without_the_setting_keeps_failed_jobs_as_stored(world, client):
+    await runtimes.stop(world.conn, await start(world.conn, failed_retention_hours=24 * 365))
+    await client.cancel((await client.insert({}, kind="report")).id)
+    delete = maintenance_task("job-retention")
+    assert await delete(world.conn, now=datetime.now(UTC) + timedelta(days=364)) == 0
+    assert await delete(world.conn, now=datetime.now(UTC) + timedelta(days=366)) == 1
+
+
+async def test_period_of_the_previous_leader_survives_the_upgrade(conn):
+    await conn.execute("INSERT INTO awa.ring_retention (keep_s) VALUES (%s)", [365 * DAY_S])
+    await start(conn)
+    await maintenance_task("rotation")(conn)
+    assert await kept_s(conn, "completed") == 365 * DAY_S
+
+
+async def test_defaults_delete_nothing_beside_a_process_whose_settings_are_unknown(conn):
+    unknown = await start(conn)
+    await conn.execute("UPDATE awa.runtimes SET retention = NULL")
+    await start(conn, dlq_retention_days=5)
+    await runtimes.stop(conn, unknown)
+    assert await kept_s(conn, "failed") > 3650 * DAY_S
+    assert await kept_s(conn, "dlq") == 5 * DAY_S
+    await pass_time(conn, timedelta(minutes=61))
+    assert await kept_s(conn, "failed") == 30 * DAY_S
+
+
+async def test_leader_keeps_pace_with_a_short_retention_that_another_process_has_set(conn):
+    await start(conn, completed_retention_hours=0.05)
+    tasks = {task.name: task for task in maintenance_tasks(awa.Settings())}
+    for name in ("rotation", "prune", "job-retention"):
+        await tasks[name].run_once(conn)
+        assert tasks[name].pace_s() == 3
+
+
+async def test_leader_without_the_setting_keeps_the_undo_time_of_workflows(conn):
+    await do_chores(conn, settings=awa.Settings(workflow_undo_minutes=120))
+    await do_chores(conn, settings=awa.Settings())
+    assert await (await conn.execute("SELECT awa.workflow_undo_s()")).fetchone() == (7200,)
