@@ -20,7 +20,7 @@ class App:
         def mail(text):
             self.note(text)
 
-        @client.workflow
+        @client.workflow(new_calls="run")
         async def flow():
             await self.body(self)
             await awa.receive("go")

@@ -153,7 +153,7 @@ async def test_winner_stays_when_a_deploy_adds_a_step_before_the_race(client, la
     @client.task
     async def ask() -> None: ...
 
-    @client.workflow
+    @client.workflow(new_calls="run")
     async def flow():
         chosen = []
 

@@ -25,7 +25,7 @@ def load(order: int) -> int:
 @client.task
 async def charge(order: int) -> None: ...
 
-@client.workflow
+@client.workflow(new_calls="run")
 async def fulfil(order: int) -> None:
     await awa.step(load, order)
     await charge.run(order)

@@ -193,9 +193,9 @@ async def test_refusal_names_the_call_that_may_be_replaced(shop, old, new_calls,
 
 async def test_stop_accepts_a_removed_call(shop):
     shop.new_calls = "stop"
-    await shop.start("await awa.sleep(0)")
-    assert "removed=['sleep']" in (await shop.finish("", CHARGE)).hint
-    shop.removed = ["sleep"]
+    await shop.start("await mail.run()")
+    assert "removed=['mail']" in (await shop.finish("", CHARGE)).hint
+    shop.removed = ["mail"]
     assert (await shop.finish("", CHARGE), shop.effects) == (None, ["charge"])
 
 
@@ -356,3 +356,31 @@ async def test_hint_for_the_rollback_of_an_added_step_works(shop):
     assert "rolled back, pass removed=['fraud_case']" in (await shop.finish(CHARGE)).hint
     shop.removed = ["fraud_case"]
     assert (await shop.finish(CHARGE), shop.effects) == (None, [])
+
+
+async def test_changed_setting_does_not_charge_again_by_default(client):
+    provider, charges = ["old"], []
+
+    def charge_with_old() -> None:
+        charges.append("old")
+
+    def charge_with_new() -> None:
+        charges.append("new")
+
+    @client.workflow
+    async def fulfil():
+        await awa.step(charge_with_new if provider == ["new"] else charge_with_old)
+        await awa.receive("delivered")
+
+    job = await fulfil.enqueue()
+    await drain(client)
+    provider[0] = "new"
+    await client.signal(job, "delivered")
+    (ran,) = await drain(client)
+    assert (type(ran.exception), charges) == (awa.WorkflowChanged, ["old"])
+
+
+async def test_stop_accepts_a_removed_sleep_that_later_calls_have_passed(shop):
+    shop.new_calls = "stop"
+    await shop.start(f"await awa.sleep(0)\n{CHARGE}")
+    assert (await shop.finish(CHARGE, "await awa.step(ship)"), shop.effects) == (None, ["ship"])

@@ -131,7 +131,7 @@ async def test_deploy_can_add_remove_reorder_and_rename_calls(client, database_u
         hold, check = (app.task(kind=kind)(note) for kind in ("reserve", "check"))
         bill = app.task(kind="bill", aliases=["charge"])(note)
 
-        @app.workflow(kind="fulfil", aliases=["order"], removed=["audit"])
+        @app.workflow(kind="fulfil", aliases=["order"], removed=["audit"], new_calls="run")
         async def after():
             named = hold.options(step="reserve")
             return [await check.run("check"), await bill.run("charge"), await named.run("other")]

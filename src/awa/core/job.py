@@ -39,6 +39,7 @@ CHECKPOINT_KEY: Final = "_awa_checkpoint"  # see checkpoint.py
 INTERRUPTIONS_KEY: Final = "_awa_interruptions"  # how often a shutdown has cut its handler off
 INTERRUPTED_AT_KEY: Final = "_awa_interrupted_at"  # the last times of that, for its history
 RESUMES_KEY: Final = "_awa_resumes"  # how it starts again after a shutdown; see resume_lanes.sql
+ROUND_KEY: Final = "_awa_round"  # of a workflow; see awa.continue_workflows
 _ADDED_KEYS: Final = frozenset(
     {CHECKPOINT_KEY, ENQUEUED_BY_KEY, KEEP_KEY, INTERRUPTIONS_KEY, INTERRUPTED_AT_KEY, RESUMES_KEY}
 )
@@ -269,13 +270,13 @@ class Job(Generic[A]):
         """A text of at most 36 characters that identifies this job to other services.
 
         It stays the same in every attempt, also after a move, a retry or an undo. Unlike `id`, it
-        isn't reused after a failover or a restore. The copy of a rerun has another key, but all
-        rounds of a workflow's `continue_as_new` share one.
+        isn't reused after a failover or a restore. The copy of a rerun has another key, and so has
+        each round of a workflow that calls `continue_as_new`.
 
         Reading it raises `Conflict` on the result of a duplicate insert that couldn't read the
         existing job, as with the role of a producer.
         """
-        return idempotency_key_of(self.id, self.created_at)
+        return idempotency_key_of(self.id, self.created_at, round_of(self))
 
     @property
     def callback_result(self) -> Any:
@@ -301,9 +302,19 @@ def id_of(job: Job[Any] | int) -> int:
     return job.id if isinstance(job, Job) else job
 
 
-def idempotency_key_of(job_id: int, created_at: datetime) -> str:
-    """Return the ID and the microseconds since 1970. Users store this, so it must never change."""
-    return f"{job_id}-{(created_at.astimezone(UTC) - _EPOCH) // timedelta(microseconds=1)}"
+def round_of(job: Job[Any]) -> int:
+    """Return the round of a workflow that its idempotency key belongs to, or 0."""
+    number = job.metadata.get(ROUND_KEY)  # any program can write metadata
+    return number if type(number) is int and 0 < number < 10**15 else 0
+
+
+def idempotency_key_of(job_id: int, created_at: datetime, round_number: int = 0) -> str:
+    """Return the ID, and the microseconds since 1970 plus one for each round.
+
+    Users store this, so it must never change.
+    """
+    microseconds = (created_at.astimezone(UTC) - _EPOCH) // timedelta(microseconds=1)
+    return f"{job_id}-{microseconds + round_number}"
 
 
 class UnreadJob(Job[A]):

@@ -39,7 +39,7 @@ class Workflow:
     max_steps: int = STEPS_MAX
     max_bytes: int = VALUES_MAX_BYTES
     removed: Sequence[str] = ()
-    new_calls: NewCalls = "run"
+    new_calls: NewCalls = "stop"
     steps: dict[object, Any] = field(default_factory=dict, repr=False)  # see `storing.describe`
     # The descriptions of functions that are the same in each replay; see `identity.step_function`.
     functions: dict[object, Any] = field(default_factory=dict, repr=False)

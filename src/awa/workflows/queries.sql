@@ -45,7 +45,8 @@ SELECT ARRAY(SELECT nextval('awa.workflow_step_ids') FROM generate_series(1, %(c
 -- name: continue
 -- Gives workflows that have just snoozed new arguments and an empty journal.
 -- params: the parameters of awa.continue_workflows
-SELECT awa.continue_workflows(%(ids)b::bigint[], %(args)b::json[], %(shapes)s::jsonb)
+SELECT awa.continue_workflows(%(ids)b::bigint[], %(args)b::json[], %(shapes)s::jsonb,
+                              p_has_own_key => true)
 
 
 -- name: note_classes

@@ -67,7 +67,7 @@ class WorkflowMethods(TaskMethods):
         max_steps: int = STEPS_MAX,
         max_bytes: int = VALUES_MAX_BYTES,
         removed: Sequence[str] = (),
-        new_calls: NewCalls = "run",
+        new_calls: NewCalls = "stop",
         **options: Unpack[TaskOptions[Any]],
     ) -> Any:
         """Register an async function as a durable workflow, which you enqueue like a task.
@@ -83,8 +83,9 @@ class WorkflowMethods(TaskMethods):
             max_bytes: The maximum size of the recorded values. Defaults to 64 MiB.
             removed: The names of calls that you have removed from the code, but that unfinished
                 workflows have already recorded.
-            new_calls: What happens if a deploy adds a call before recorded calls. "run" (the
-                default) runs it, and "stop" raises `WorkflowChanged`.
+            new_calls: What happens if a deploy adds a call before recorded calls. "stop" (the
+                default) raises `WorkflowChanged`, so put the call behind `awa.patched`. "run" runs
+                it, although it may replace a recorded call and repeat its effect.
             **options: The task options that `awa.TaskOptions` explains: `kind`, `aliases`, `queue`,
                 `priority`, `tags`, `max_attempts`, `backoff`, `autoretry_for`, `timeout`,
                 `expires`, `unique_opts`, `concurrency_key`, `concurrency_limit`, `sequential`,

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from awa.core.job import Job, idempotency_key_of
+from awa.core.job import Job, idempotency_key_of, round_of
 from awa.workflows.definition import RERUN_KEY
 from awa.workflows.journal import Journal
 
@@ -28,6 +28,8 @@ class Originals:
     ids: list[int]
     created_at: dict[int, datetime]
     """The creation times of the copy and its originals, by ID."""
+    round_number: int
+    """The round in which the copy was made."""
     fitting: set[str] = field(default_factory=set)
     """The keys of the calls that equal their entry in a replay with the ID of an original."""
 
@@ -53,7 +55,7 @@ class Originals:
         }
 
     def _key(self, job_id: int) -> str:
-        return idempotency_key_of(job_id, self.created_at[job_id])
+        return idempotency_key_of(job_id, self.created_at[job_id], self.round_number)
 
 
 def originals_of(job: Job[Any], journal: Journal) -> Originals | None:
@@ -69,4 +71,4 @@ def originals_of(job: Job[Any], journal: Journal) -> Originals | None:
             times[int(match[1])] = (
                 datetime.fromisoformat(recorded).astimezone(UTC) if recorded else job.created_at
             )
-    return Originals(job.id, list(times), times | {job.id: job.created_at})
+    return Originals(job.id, list(times), times | {job.id: job.created_at}, round_of(job))

@@ -63,7 +63,7 @@ def refusal_of_new_calls(replay: Replay) -> WorkflowChanged | None:
     # A branch without a new call waits for its turn, such as behind a retried step.
     paths = {branch.path for branch in replay.branches.open}
     waiting = tuple(path for path in paths if not any(key.startswith(path) for key in new))
-    ahead = [key for key in replay.unreached.remaining() if not key.startswith(waiting)]
+    ahead = [key for key in replay.unreached.at_risk() if not key.startswith(waiting)]
     if not (new and ahead):
         return None
     old = replay.unreached.first_at_risk(ahead)

@@ -116,13 +116,21 @@ class Unreached:
 
     def overtaken(self) -> list[str]:
         """Return the suspects that were recorded before a call that their branch has made."""
+        return self._behind(self.suspects())
+
+    def at_risk(self) -> list[str]:
+        """Return the calls that a new one may replace. A wait that its branch has left behind has
+        had no effect, and its place has passed.
+        """
+        passed = set(self._behind(self.entries.keys() - self.suspects()))
+        return [key for key in self.remaining() if key not in passed]
+
+    def _behind(self, keys: Iterable[str]) -> list[str]:
         reached = sorted(
             (entry.id, key) for key, entry in self._all.items() if key not in self.entries
         )
         latest = {_path_of(key): entry_id for entry_id, key in reached}
-        return [
-            key for key in self.suspects() if self.entries[key].id < latest.get(_path_of(key), 0)
-        ]
+        return [key for key in keys if self.entries[key].id < latest.get(_path_of(key), 0)]
 
     def replaced(self) -> list[str]:
         """Return the calls whose place another has taken: an equal call, or one that goes on where

@@ -12,7 +12,7 @@ from time import monotonic
 from typing import Any, Final
 
 from awa.core.errors import AwaError, Conflict
-from awa.core.job import Job
+from awa.core.job import ROUND_KEY, Job, round_of
 from awa.core.logs import Log
 from awa.core.outcome import DELAY_MAX_S, Cancel, RetryAfter, Snooze, TerminalError, decision_in
 from awa.core.tasks.prepare import WORKFLOW_KEY, NewJob
@@ -111,6 +111,7 @@ class _Attempt:
                     if not self._store.continues_at_once():
                         return Continued(replay.result)
                     attempt.row.args = replay.result.args_json.decode()
+                    self._note({ROUND_KEY: round_of(self._job) + 1})
                     args = None
                     previous = None
                     self._recorded.clear()
@@ -154,7 +155,7 @@ class _Attempt:
             self._attempt.secrets().note(named_values(replay.journal))
         if replay.listening.given_up and replay.outcome in ("returned", "raised"):
             await replay.listening.close(replay)
-        self._log_unreached(replay)
+        self._log_taken_over(replay)
         if replay.error is not None:
             with suppress(AwaError):  # the first error is the one to report
                 await self.record(list(replay.new.values()))
@@ -199,21 +200,12 @@ class _Attempt:
                 ", ".join(sorted({signal.name for signal in journal.signals})[:LOGGED_MAX_SIGNALS]),
             )
 
-    def _log_unreached(self, replay: Replay) -> None:
-        """Warn of changed code or conditions, unless the workflow only goes on waiting."""
+    def _log_taken_over(self, replay: Replay) -> None:
+        """Warn of entries that other calls have got, unless the workflow only goes on waiting."""
         is_idle = replay.outcome == "waiting" and not replay.has_added
         if replay.outcome in ("stopped", "probed") or is_idle:
             return
         job = self._job
-        if keys := replay.unreached.remaining():
-            log.warning(
-                "job %d (%s) goes on without its recorded step %s%s; unless its code has changed, "
-                "get the values of its conditions with awa.step",
-                job.id,
-                job.kind,
-                keys[0],
-                f" and {len(keys) - 1} more" if keys[1:] else "",
-            )
         for key, call in replay.unreached.taken_over.items():
             log.warning("job %d (%s) uses its recorded step %s for %s", job.id, job.kind, key, call)
 

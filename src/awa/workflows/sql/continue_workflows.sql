@@ -4,10 +4,12 @@
 -- moves: scheduled -> available
 -- index: deferred_jobs primary key; each table's index on workflow_id
 -- bound: the journals of the given workflows
--- params: arrays of equal length: workflow, its arguments; a JSON array with the shape of each call
--- An empty round remains, so that the workflow still counts as started.
-CREATE OR REPLACE FUNCTION awa.continue_workflows(p_ids bigint[], p_args json[], p_shapes jsonb)
-RETURNS void
+-- params: arrays of equal length: workflow, its arguments; a JSON array with the shape of each
+--         call; whether the new round gets an idempotency key of its own
+-- An empty round remains, so that the workflow still counts as started. The key depends on
+-- _awa_round, which only a worker that reads it asks for: a key must not change within a round.
+CREATE OR REPLACE FUNCTION awa.continue_workflows(
+    p_ids bigint[], p_args json[], p_shapes jsonb, p_has_own_key boolean DEFAULT false) RETURNS void
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
@@ -32,12 +34,14 @@ BEGIN
     WITH changed AS (
         UPDATE awa.deferred_jobs deferred
            SET args = given.args, attempt = 0,
-               -- Any program can write metadata, so check the counter before the cast.
-               metadata = deferred.metadata - '_awa_call' || jsonb_build_object(
-                   '_awa_continued',
-                   CASE WHEN deferred.metadata ->> '_awa_continued' ~ E'^\\d{1,15}$'
-                        THEN (deferred.metadata ->> '_awa_continued')::bigint + 1
-                        ELSE 1 END)
+               metadata = deferred.metadata - '{_awa_call,_awa_round}'::text[] || (
+                   SELECT jsonb_strip_nulls(jsonb_build_object(
+                              '_awa_continued', next.number,
+                              '_awa_round', CASE WHEN p_has_own_key THEN next.number END))
+                     -- Any program can write metadata, so check the counter before the cast.
+                     FROM (SELECT CASE WHEN deferred.metadata ->> '_awa_continued' ~ '^[0-9]{1,15}$'
+                                       THEN (deferred.metadata ->> '_awa_continued')::bigint + 1
+                                       ELSE 1 END) next(number))
                    || CASE WHEN given.shape = 'null' THEN '{}'
                            ELSE jsonb_build_object('_awa_call', given.shape) END
           FROM ROWS FROM (unnest(p_ids), unnest(p_args), jsonb_array_elements(p_shapes))
