@@ -120,8 +120,11 @@ SELECT (SELECT f.job_id FROM awa.finished_jobs f
            AS is_dead_letter,
        (SELECT d.job_id FROM awa.deferred_jobs d
          WHERE d.job_id = l.first_id AND (d.state = 'retryable') IS TRUE) AS retried,
-       coalesce(awa.awaited_handler(l.key), (SELECT min(h.job_id) FROM awa.awaited_handlers h
-                                              WHERE h.job_id = %(id)s)) AS handler_of,
+       coalesce((SELECT min(h.job_id) FROM awa.awaited_handlers h WHERE h.job_id = %(id)s),
+                (SELECT awa.awaited_handler(l.key) FROM awa.deferred_jobs d
+                  WHERE d.job_id = %(id)s
+                    AND (d.state = 'available' AND d.held_by IS NULL
+                         OR d.metadata ? '_awa_sequential') IS TRUE)) AS handler_of,
        awa.removal_of(l.first_id) AS operation_id
   FROM (SELECT k.key, awa.first_in_line(k.key) AS first_id
           FROM (SELECT (SELECT d.concurrency_key FROM awa.deferred_jobs d

@@ -25,6 +25,8 @@ from awa.apps.worker.running.workflows import is_in_workflow, journals_in, relea
 from awa.apps.worker.support.threads import Threads
 from awa.core.checks import QUEUE_DEFAULT, check_queue
 from awa.core.db import run
+from awa.core.db.pool import connection
+from awa.core.engine.concurrency_keys import concurrency_of
 from awa.core.engine.maintaining.maintenance_tasks import promote
 from awa.core.engine.working import runtimes
 from awa.core.engine.working.claim import claim
@@ -137,7 +139,9 @@ async def drain(
 
 async def _outlast(client: AsyncClient, attempt: Attempt, handler: asyncio.Task[object]) -> None:
     """Wait for a handler that has outlived its timeout, if a worker would wait too."""
-    if attempt.row.sequential or attempt.awaits_thread or is_in_workflow(attempt):
+    async with connection(client.pool) as conn:
+        has_key = await concurrency_of(conn, attempt.row.job_id) is not None
+    if has_key or attempt.awaits_thread or is_in_workflow(attempt):
         await asyncio.wait([handler], timeout=LATE_HANDLER_MAX_S)
         if not handler.done():
             log.warning("job %d still runs after its timeout; drain goes on", attempt.row.job_id)

@@ -21,17 +21,17 @@ MUTATIONS = (
     ),
     Mutation(
         "a line waits for a handler that outlives its attempt",
-        (Rewrite("claiming/sequential", "awa.awaited_handler(p_key) IS NOT NULL", "false"),),
+        (Rewrite(FINISH, "PERFORM awa.await_handlers(ended, p_slot, p_runtime);", ""),),
         order.test_key_waits_until_the_worker_has_seen_the_handler_stop,
     ),
     Mutation(
-        "an admission checks for such a handler again after taking the place",
-        (Rewrite("claiming/sequential", " AND awa.awaited_handler(p_key) IS NULL", ""),),
+        "an admission checks for such a handler again after locking the place",
+        (Rewrite(FILE, "WHERE a.place = free);", "WHERE a.place = free AND NOT a.is_kept);"),),
         order.test_admission_notices_a_handler_that_has_had_the_permit_meanwhile,
     ),
     Mutation(
         "a line waits only for workers that release it",
-        (Rewrite("claiming/sequential", " AND r.releases_turns", ""),),
+        (Rewrite("claiming/sequential", "WHERE worker.releases_permits", "WHERE true"),),
         order.test_key_does_not_wait_for_a_worker_that_would_never_release_it,
     ),
     Mutation(
@@ -131,8 +131,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "changing/apply_changes",
-                "c.concurrency_key IS NOT NULL AND (c.source = 'lane' OR c.state <> 'available')",
-                "false",
+                "WHERE c.concurrency_key IS NOT NULL HAVING",
+                "WHERE false HAVING",
             ),
         ),
         races.test_cancelled_job_hands_its_permit_to_the_next_when_the_cancel_commits,

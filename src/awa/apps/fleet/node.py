@@ -134,6 +134,7 @@ class FleetNode:
             lost_s=max(status.lost_s for status in statuses),
             abandoned_ages_s=tuple(age for status in statuses for age in status.abandoned_ages_s),
             pool_blocked_s=max(status.pool_blocked_s for status in statuses),
+            key_kept_s=max(status.key_kept_s for status in statuses),
             abandoned=sum(status.abandoned for status in statuses),
             abandoned_block_a_pool=any(status.abandoned_block_a_pool for status in statuses),
             queues=queues,

@@ -191,17 +191,17 @@ LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     k record;
 BEGIN
-    SELECT array_agg(e.job_id) FILTER (WHERE e.leaves_key) AS leaving,
-           array_agg(e.old_key) FILTER (WHERE e.leaves_key) AS left_keys,
+    SELECT array_agg(e.job_id) FILTER (WHERE e.changes_key) AS leaving,
+           array_agg(e.old_key) FILTER (WHERE e.changes_key) AS left_keys,
            array_agg(e.lane_id) FILTER (WHERE e.needs_place) AS lanes,
            array_agg(e.lane_seq) FILTER (WHERE e.needs_place) AS seqs,
            array_agg(e.slot) FILTER (WHERE e.needs_place) AS slots,
-           array_agg(e.concurrency_key) AS to_admit
-      INTO k FROM (SELECT x.*, x.source = 'lane' AND x.old_key IS NOT NULL
-                               AND x.old_key IS DISTINCT FROM x.concurrency_key AS leaves_key
-                     FROM unnest(p_edits) x WHERE x.state = 'available') e;
+           array_agg(e.concurrency_key) FILTER (WHERE e.state = 'available') AS to_admit
+      INTO k FROM (SELECT x.*, x.old_key IS DISTINCT FROM x.concurrency_key AS changes_key
+                     FROM unnest(p_edits) x) e;
     IF k.leaving IS NOT NULL THEN
         PERFORM awa.release_places(p_txid, k.leaving, k.left_keys);
+        PERFORM awa.retake_permits(k.leaving);
     END IF;
     IF k.lanes IS NOT NULL THEN
         PERFORM awa.apply_changes(ARRAY(

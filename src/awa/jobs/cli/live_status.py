@@ -23,7 +23,7 @@ STACK_POLL_S: Final = 0.1
 
 
 class KeyObstacles(TypedDict):
-    """The jobs and the operation that the concurrency key of a sequential job waits for."""
+    """The jobs and the operation that the concurrency key of a job waits for."""
 
     halted_by: int | None
     is_dead_letter: bool
@@ -40,7 +40,7 @@ class JobSituation(TypedDict):
     stack: live_status.HandlerStack | None
     origin: origin.Origin
     line: NotRequired[KeyObstacles]
-    """Only for a sequential job."""
+    """Only for a sequential job, or one that waits for a handler."""
 
 
 async def read(conn: Connection, job_id: int, *, with_stack: bool) -> JobSituation:
@@ -62,8 +62,8 @@ async def read(conn: Connection, job_id: int, *, with_stack: bool) -> JobSituati
     wait = await live_status.wait_of(conn, job) if job["state"] == "available" else None
     came_from = await origin.origin_of(conn, job, Settings.from_env().logs_url)
     situation: JobSituation = {"worker": worker, "wait": wait, "stack": stack, "origin": came_from}
-    if SEQUENTIAL_KEY in job["metadata"]:
-        (obstacles,) = await run.rows(conn, "jobs/line_obstacles", {"id": job_id})
+    (obstacles,) = await run.rows(conn, "jobs/line_obstacles", {"id": job_id})
+    if SEQUENTIAL_KEY in job["metadata"] or (obstacles["handler_of"] and not is_started):
         situation["line"] = cast("KeyObstacles", obstacles)
     return situation
 
@@ -97,7 +97,7 @@ def show(out: Output, job_id: int, state: str, situation: JobSituation) -> None:
 
 
 def about_line(job_id: int, situation: JobSituation) -> str | None:
-    """Return what stops the key of a sequential job, and the next step."""
+    """Return what stops the key of a job, and the next step."""
     line = situation.get("line")
     if line is None:
         return None
@@ -109,6 +109,8 @@ def about_line(job_id: int, situation: JobSituation) -> str | None:
             f"To go on without it: {Command.of('job', 'cancel', failed)}"
         )
     if stopping := line["handler_of"]:
+        if stopping == job_id:
+            return "Its last attempt has ended, but it can't start again until that handler stops."
         return f"Its key waits for the handler of job {stopping}, which outlives its attempt."
     if retried := line["retried"]:
         subject = "it" if retried == job_id else f"job {retried}"

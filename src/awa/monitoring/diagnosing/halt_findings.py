@@ -1,4 +1,4 @@
-"""Findings about sequential keys that a failure has blocked.
+"""Findings about concurrency keys that a failure or a handler has blocked.
 
 They name jobs instead of keys, because a key may be made of a secret.
 """
@@ -80,6 +80,8 @@ def _about_cause(group: Row) -> Finding:
             title=f"The handler of job {job_id} still runs after its attempt, with {behind} waiting"
             if is_one
             else f"Handlers that don't return block {keys}, with {behind} waiting",
+            detail=f"A handler of the kind {some(kinds)} keeps its concurrency key until it has "
+            "stopped, so later jobs of the same key wait.",
             next_step="Give the handler's network calls a timeout. To free the key now, restart "
             "the worker whose log names the job.",
         )

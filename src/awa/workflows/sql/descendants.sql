@@ -21,6 +21,43 @@ BEGIN
         SELECT coalesce(range_agg(runs.ids), '{}') FROM runs);
 END $$;
 
+-- Returns the nearest workflow, from this one upwards, that keeps one of these concurrency keys until
+-- it ends, and the key. A failed workflow counts, because a retry would take its key again.
+-- index: ready_entries (job_id); deferred_jobs, finished_jobs and workflow_steps primary keys
+-- bound: the ancestors
+-- The ring may have older rows of a job. During its first attempt, a workflow's row has no mark yet.
+CREATE OR REPLACE FUNCTION awa.ancestor_with_key(p_workflow bigint, p_keys text[])
+RETURNS TABLE (job_id bigint, kind text, key text)
+LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
+DECLARE
+    workflow record;
+BEGIN
+    job_id := p_workflow;
+    WHILE job_id IS NOT NULL LOOP
+        SELECT * INTO workflow FROM (
+            SELECT d.kind, d.concurrency_key, d.metadata, d.parent_step FROM awa.deferred_jobs d
+             WHERE d.job_id = ancestor_with_key.job_id
+            UNION ALL
+            SELECT f.kind, CASE f.state WHEN 'failed' THEN f.concurrency_key END, f.metadata,
+                   f.parent_step
+              FROM awa.finished_jobs f WHERE f.job_id = ancestor_with_key.job_id
+            UNION ALL
+            (SELECT r.kind, r.concurrency_key, r.metadata, r.parent_step FROM awa.ready_entries r
+              WHERE r.job_id = ancestor_with_key.job_id ORDER BY r.lane_seq + 0 DESC LIMIT 1)) job
+         LIMIT 1;
+        IF workflow.concurrency_key = ANY (p_keys) AND awa.keeps_key(
+               '{"_awa_workflow": true}' || coalesce(workflow.metadata, '{}'), 1) THEN
+            kind := workflow.kind;
+            key := workflow.concurrency_key;
+            RETURN NEXT;
+            RETURN;
+        END IF;
+        job_id := (SELECT step.workflow_id FROM awa.workflow_steps step
+                    WHERE step.id = workflow.parent_step);
+    END LOOP;
+END $$;
+
 -- Returns the given jobs that have a journal. The metadata doesn't show this, because a workflow
 -- that was enqueued from SQL is only marked at the end of an attempt.
 -- index: workflow_steps (workflow_id, key)

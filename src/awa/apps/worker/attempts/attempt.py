@@ -298,13 +298,6 @@ class Attempt:
             self._note_stop(StopReason.DEADLINE)
             self.ledger.on_timeout(self, message, busy_s)
 
-    def end_beside_thread(self, ending: AttemptResult, busy_s: float) -> None:
-        """Report the failure of an async handler at its timeout, while its thread goes on."""
-        if ending.error is not None and not self.ended and self.why is not StopReason.SHUTDOWN:
-            self._note_stop(StopReason.DEADLINE)
-            ending = ending._replace(error=ending.error | {"still_running": True})
-            self.ledger.report_end(self, ending, busy_s)
-
     @property
     def has_left_thread(self) -> bool:
         """True if the attempt has failed at its timeout while a thread went on."""
@@ -505,8 +498,10 @@ class WorkerLedger(Ledger[Attempt]):
         "flush_progress",
         "journals",
         "keeps_unique_key",
+        "kept_since_s",
         "kinds",
         "mask",
+        "may_keep_keys",
         "on_failed",
         "on_timeout",
         "processes",
@@ -547,6 +542,10 @@ class WorkerLedger(Ledger[Attempt]):
         self.keeps_unique_key: Callable[[Attempt], Awaitable[bool]] | None = None
         # Reports an attempt that keeps its slot, with its result and the seconds.
         self.report_end: Callable[[Attempt, AttemptResult, float], None] = lambda *_: None
+        # The endings that are being reported may make keys wait for their handlers.
+        self.may_keep_keys: bool = False
+        # The positions of the ended attempts that keys or retries wait for; monotonic clock.
+        self.kept_since_s: dict[int, float] = {}
         # All kinds that this runtime knows, as registered.
         self.kinds: list[str] = []
         # The threads that run a call of `asyncio.to_thread`, and the attempts that made the calls.

@@ -15,7 +15,7 @@ from uuid import UUID
 
 from awa.apps.worker.attempts.attempt import Attempt
 from awa.apps.worker.attempts.stacks import line_of_thread
-from awa.apps.worker.running.thread_calls import ThreadCall, abandoned_calls
+from awa.apps.worker.running.thread_calls import ThreadCall, abandoned_calls, attempts_with_calls
 from awa.core.engine.observing import metrics
 from awa.core.logs import Log
 
@@ -40,6 +40,8 @@ class Abandoned(NamedTuple):
     """The time since each was abandoned."""
     pool_blocked_s: float = 0.0
     """The age of the youngest call in that pool."""
+    key_kept_s: float = 0.0
+    """The longest time for which a thread has kept a concurrency key."""
 
 
 class AbandonedThreads:
@@ -71,7 +73,17 @@ class AbandonedThreads:
             any(call.blocks_pool for call in own),
             tuple(round(call.age_s, 1) for call in own),
             _pool_blocked_s([call for call in own if call.blocks_pool]),
+            self._key_kept_s(running),
         )
+
+    def _key_kept_s(self, running: Collection[Attempt]) -> float:
+        now_s = monotonic()
+        since_s = (
+            attempt.ledger.kept_since_s.get(attempt.row.lane_seq, now_s)
+            for attempt in attempts_with_calls().difference(running)
+            if attempt.ledger.runtime_id in self._runtimes and not attempt.ledger.dead
+        )
+        return now_s - min(since_s, default=now_s)
 
     def _log(self, kind: str, calls: list[ThreadCall]) -> None:
         for call in calls:

@@ -27,6 +27,7 @@ from awa.apps.worker.attempts.cancellation import drop
 from awa.apps.worker.attempts.stacks import stack_of_handler
 from awa.apps.worker.attempts.starts import uptime_s
 from awa.apps.worker.context import WorkerContext
+from awa.apps.worker.running.thread_calls import attempts_with_calls
 from awa.apps.worker.running.workflows import note_unwanted
 from awa.apps.worker.support.pacing import Retry, patiently
 from awa.core.db import run
@@ -59,6 +60,8 @@ START_SHARE: Final = 0.9
 # claim of an attempt. An application that cancels the job locks that until it commits.
 LOCK_MAX_MS: Final = 250
 LOCKED_PAUSE_S: Final = 0.5
+# How often the handlers that keys wait for are checked.
+KEPT_CHECK_S: Final = 0.1
 
 
 def allow_starts(ledger: WorkerLedger, sent_s: float, settings: Settings) -> None:
@@ -98,7 +101,7 @@ class Heartbeat:
     async def run(self) -> None:
         """Send heartbeats until cancelled."""
         while True:
-            await wait(self._soon, self._worker.settings.heartbeat_interval_s)
+            await self._pause()
             self._soon.clear()
             try:
                 await self.beat()
@@ -111,6 +114,15 @@ class Heartbeat:
                 self._soon.set()
             else:
                 self._retry.succeeded()
+
+    async def _pause(self) -> None:
+        """Wait until a heartbeat is due or wanted, or a handler that a key waits for has ended."""
+        until_s = monotonic() + self._worker.settings.heartbeat_interval_s
+        while not self._soon.is_set() and (left_s := until_s - monotonic()) > 0:
+            ledger = self._worker.ledger
+            await wait(self._soon, min(left_s, KEPT_CHECK_S) if ledger.kept_since_s else left_s)
+            if ledger.kept_since_s and ledger.kept_since_s.keys() - self._positions_in_use(ledger):
+                return
 
     async def _beat_without_attempts(self) -> None:
         """Only report that this runtime is alive, and pause before the next full heartbeat."""
@@ -202,6 +214,7 @@ class Heartbeat:
         params = {"runtime": ledger.runtime_id}
         async with self._worker.reserved.connection() as conn:
             awaited = {seq for (seq,) in await run.tuples(conn, "worker/stopping_handlers", params)}
+        ledger.kept_since_s = {seq: ledger.kept_since_s.get(seq, monotonic()) for seq in awaited}
         if not awaited - self._positions_in_use(ledger):
             return
         # The response to a claim may be on its way, with a job that was cancelled meanwhile.
@@ -211,10 +224,11 @@ class Heartbeat:
         # nobody.
         async with first_in_line(self._worker.pool) as conn:
             await run.value(conn, "awa.release_turns", {**params, "seqs": sorted(stopped)})
+        ledger.kept_since_s = {seq: ledger.kept_since_s[seq] for seq in awaited - stopped}
 
     def _positions_in_use(self, ledger: WorkerLedger) -> set[int]:
-        in_use = (*ledger, *self._worker.running(), *ledger.thread_calls.copy().values())
-        return {attempt.row.lane_seq for attempt in in_use}
+        in_use = (*ledger, *self._worker.running(), *attempts_with_calls())
+        return {attempt.row.lane_seq for attempt in in_use if attempt.ledger is ledger}
 
     def _forget_strays(self, ledger: WorkerLedger) -> None:
         """Stop reporting attempts that only the ledger still knows, so that they are rescued."""
@@ -275,6 +289,7 @@ class Heartbeat:
         ):
             attempt.note_saved(progress, changes)
         lost = set(response.lost)
+        self._may_block_keys |= bool(lost)
         # The end of an attempt may have reached the database before this heartbeat.
         gone = [attempt for attempt in sent if attempt.row.lane_seq in lost and not attempt.ended]
         drop(gone, StopReason.CANCELLED, self._worker.settings.cancel_grace_s)

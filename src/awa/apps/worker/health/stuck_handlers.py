@@ -95,6 +95,8 @@ class TroubleWatch:
 
 
 def _who_waits(attempt: Attempt) -> str:
-    if attempt.row.sequential:
-        return "; later jobs of its key wait until it returns"
-    return "; its retry and any concurrency key wait for it" if attempt.awaits_thread else ""
+    if attempt.row.lane_seq not in attempt.ledger.kept_since_s:
+        return ""
+    if attempt.awaits_thread:
+        return "; its retry and any concurrency key wait for it"
+    return "; later jobs of its key wait until it returns"

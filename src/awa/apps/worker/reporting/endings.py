@@ -10,13 +10,15 @@ from awa.apps.worker.attempts.interruptions import shutdown_notes
 from awa.apps.worker.attempts.results import RETURNED, AttemptResult
 from awa.apps.worker.reporting.failures import Failure
 from awa.apps.worker.running.execution import is_final
+from awa.apps.worker.running.thread_calls import attempts_with_calls
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.engine.working.finish import AttemptError, AttemptOutcome, Ending, RecordedSteps
 
 UNSTORABLE: Final = "Unstorable"
-# Makes the key of a sequential job wait for a handler that a shutdown has given up. Not stored.
+# Makes a concurrency key wait for a handler that a shutdown has given up. Not stored.
 _STILL_RUNS: Final[AttemptError] = {"error": "the handler is still running", "kind": "Shutdown"}
+_INTERRUPTING_ERRORS: Final = frozenset({"DeadlineExceeded", "Cancelled", "Shutdown"})
 
 
 def queue_and_final_outcome(attempt: Attempt) -> tuple[str, AttemptOutcome]:
@@ -84,10 +86,10 @@ def ending_of(attempt: Attempt) -> Ending:
     """Return the values for awa.finish."""
     row = attempt.row
     ending = attempt.ending
-    still_runs = (
-        ending is RETURNED and row.sequential and (attempt.executor or attempt.calling_thread())
-    )
-    error = _STILL_RUNS if still_runs else ending.error
+    error = ending.error
+    # Only the database knows whether the job has a concurrency key.
+    if (error or ending is RETURNED) and (attempt.executor or attempt in attempts_with_calls()):
+        error = (error or _STILL_RUNS) | {"keeps_key": True}
     if error is not None and attempt.awaits_thread:
         error = error | {"awaits_thread": True}
     metadata = attempt.carried(ending.outcome)
@@ -103,6 +105,14 @@ def ending_of(attempt: Attempt) -> Ending:
         metadata,
         ending.callback_id,
         RecordedSteps(row.job_id, list(attempt.latest_keys)) if attempt.latest_keys else None,
+    )
+
+
+def may_keep_key(ending: Ending) -> bool:
+    """Return whether the database lets the handler keep its permit, as in awa.may_still_run."""
+    error = ending.error
+    return error is not None and (
+        error["kind"] in _INTERRUPTING_ERRORS or "still_running" in error or "keeps_key" in error
     )
 
 

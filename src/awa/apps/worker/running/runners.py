@@ -176,7 +176,7 @@ class Runners:
                     attempt, self._tasks, self._threads, on_loop, self._on_start
                 )
                 if attempt.ledger.thread_calls or attempt.timeout_error:
-                    await _wait_for_threads(attempt, ending, busy_s)
+                    await _wait_for_threads(attempt, ending)
                     if attempt.has_left_thread:
                         _log_late_end(attempt)
             except (Exception, asyncio.CancelledError) as problem:
@@ -208,20 +208,12 @@ def remove_from(buffer: deque[Attempt], positions: Container[int]) -> list[Attem
     return removed
 
 
-async def _wait_for_threads(attempt: Attempt, ending: AttemptResult, busy_s: float) -> None:
+async def _wait_for_threads(attempt: Attempt, ending: AttemptResult) -> None:
     """Keep the slot taken while a thread still works for a stopped attempt. The failure of a child
-    also waits for the thread, because its workflow may go on to undo the thread's work. The same
-    applies to a sequential job, except at its timeout, where only its key waits.
+    also waits for the thread, because its workflow may go on to undo the thread's work.
     """
     is_child = PARENT_KEY in (attempt.row.metadata or ())
-    is_awaited = is_child or attempt.row.sequential
-    # A middleware may have replaced the error, and the key waits only after a TimeoutError.
-    has_timed_out = (
-        attempt.timeout_error and ending.error and ending.error["kind"] == "TimeoutError"
-    )
-    if has_timed_out and is_awaited and not is_child and attempt.calling_thread() is not None:
-        attempt.end_beside_thread(ending, busy_s)
-    is_stopped = attempt.ended or (is_awaited and ending.error is not None)
+    is_stopped = attempt.ended or (is_child and ending.error is not None)
     while is_stopped and attempt.calling_thread() is not None:  # noqa: ASYNC110
         await asyncio.sleep(THREAD_CHECK_S)
 

@@ -85,6 +85,11 @@ class ThreadCall:
                 call.blocks_pool |= call.attempt is not self.attempt
 
 
+def attempts_with_calls() -> set[Attempt]:
+    """Return the attempts that have a running call. Any thread may call it."""
+    return {call.attempt for call in _running.copy().values()}
+
+
 def has_young_calls() -> bool:
     """Return whether a call is running that doesn't count as hung yet, abandoned or not."""
     return any(call.age_s < HUNG_AFTER_S for call in _running.copy().values())

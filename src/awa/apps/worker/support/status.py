@@ -47,6 +47,8 @@ class WorkerStatus:
     """The time since each of the abandoned calls was abandoned."""
     pool_blocked_s: float = 0.0
     """The age of the youngest of the calls that occupy a whole pool."""
+    key_kept_s: float = field(default=0.0, compare=False)
+    """The longest time for which a call in a thread has kept a concurrency key."""
 
     @property
     def running(self) -> int:

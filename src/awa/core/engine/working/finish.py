@@ -33,7 +33,8 @@ class AttemptError(TypedDict, total=False):
     traceback: str
     counts: bool  # false if the job gets this attempt back
     still_running: bool  # the attempt has ended at its timeout, and its handler went on
-    awaits_thread: bool  # its retry and its concurrency key wait for that handler; not stored
+    awaits_thread: bool  # its retry waits for that handler, even without a key; not stored
+    keeps_key: bool  # its handler or a thread goes on, and keeps any concurrency key; not stored
     wait: Literal["pacing", "requested"]  # set if the handler has asked for the retry itself
     arguments: Sequence[str]  # the argument names that this version of the task doesn't know
     exit: str  # how the handler's process ended, in words

@@ -23,9 +23,10 @@ SELECT r.job_id AS id, r.kind, l.queue, 'running' AS state, l.priority,
                       WHERE e.lane_id = o.lane_id AND e.lane_seq = o.lane_seq OFFSET 0) r
  WHERE NOT t.settled;
 
--- The sequential jobs that their keys wait for because of a failure. `reason` is halted, retried,
--- or handler if the attempt has ended a minute ago and its handler hasn't. A job that has failed
--- three times also counts while it runs, so that its key doesn't seem to recover at each attempt.
+-- The jobs that their keys wait for because of a failure. `reason` is halted or retried for a
+-- sequential job, or handler if an attempt has ended a minute ago and its handler hasn't. A job that
+-- has failed three times also counts while it runs, so that its key doesn't seem to recover at each
+-- attempt.
 -- index: finished_jobs_halting, deferred_jobs_with_turn; the indexes of awa.running_jobs
 CREATE OR REPLACE VIEW awa.key_blockers AS
 SELECT 'halted' AS reason, f.concurrency_key AS key, f.job_id, f.kind, f.queue,
@@ -44,10 +45,9 @@ SELECT 'retried', (SELECT e.concurrency_key FROM awa.ready_entries e
 UNION ALL
 SELECT 'handler', j.concurrency_key, h.job_id, j.kind, j.queue, j.attempt, h.ended_at, NULL
   FROM awa.awaited_handlers h CROSS JOIN LATERAL (
-       SELECT d.concurrency_key, d.kind, d.queue, d.attempt, d.metadata FROM awa.deferred_jobs d
+       SELECT d.concurrency_key, d.kind, d.queue, d.attempt FROM awa.deferred_jobs d
         WHERE d.job_id = h.job_id
        UNION ALL
-       SELECT f.concurrency_key, f.kind, f.queue, f.attempt, f.metadata FROM awa.finished_jobs f
+       SELECT f.concurrency_key, f.kind, f.queue, f.attempt FROM awa.finished_jobs f
         WHERE f.job_id = h.job_id OFFSET 0) j
- WHERE h.ended_at < now() - interval '1 minute'
-   AND (h.delays_job IS NULL OR awa.is_sequential(j.concurrency_key, j.metadata));
+ WHERE h.ended_at < now() - interval '1 minute' AND j.concurrency_key IS NOT NULL;

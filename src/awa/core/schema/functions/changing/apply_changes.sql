@@ -201,9 +201,9 @@ BEGIN
      HAVING count(*) > 0;
     -- A job that stays available is parked, so it gives up its permit too.
     PERFORM awa.release_places(p_txid, array_agg(c.job_id), array_agg(c.concurrency_key))
-       FROM unnest(p_changes) c
-      WHERE c.concurrency_key IS NOT NULL AND (c.source = 'lane' OR c.state <> 'available')
-     HAVING count(*) > 0;
+       FROM unnest(p_changes) c WHERE c.concurrency_key IS NOT NULL HAVING count(*) > 0;
+    PERFORM awa.retake_permits(array_agg(c.job_id)) FROM unnest(p_changes) c
+      WHERE c.concurrency_key IS NOT NULL AND c.target = 'deferred' HAVING count(*) > 0;
     -- A sequential job holds up its key outside the lanes too.
     PERFORM awa.admit(p_txid, ARRAY(SELECT c.concurrency_key FROM unnest(p_changes) c
                                      WHERE c.state = 'available' OR c.source <> 'lane'));

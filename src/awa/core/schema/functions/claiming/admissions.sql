@@ -5,6 +5,9 @@
 -- statement*, and inserts the row. The transaction that ends an admitted job owns its permit and
 -- passes it to the next parked job. Nobody waits for a lock, and an open transaction blocks at most
 -- one permit. For keys with sequential jobs, see claiming/sequential.sql.
+--
+-- A workflow that has begun keeps its permit in deferred_jobs too. Whoever makes it available calls
+-- awa.keep_permits in the same transaction, so it is never seen parked.
 
 -- The jobs that wait for a permit of their concurrency key, except jobs that a rule holds.
 CREATE OR REPLACE VIEW awa.parked_jobs AS
@@ -14,15 +17,15 @@ SELECT d.job_id, d.priority, d.concurrency_key, d.concurrency_limit,
  WHERE d.state = 'available' AND d.held_by IS NULL;
 
 -- Returns the permits of a key that are in use, by admitted jobs or by handlers that outlive their
--- attempts (see awa.await_own_thread). It is inlined.
+-- attempts (see awa.await_handlers). It is inlined. A handler without a stored permit has the first.
 -- index: concurrency_admissions and stopping_handlers primary keys
 CREATE OR REPLACE FUNCTION awa.used_permits(p_key text)
 RETURNS TABLE (place smallint, job_id bigint, is_kept boolean)
 LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT a.place, a.job_id, false FROM awa.concurrency_admissions a WHERE a.key = p_key
     UNION ALL
-    SELECT h.place, h.job_id, true FROM awa.awaited_handlers h
-     WHERE h.key_hash = awa.hash_of_key(p_key) AND h.place IS NOT NULL;
+    SELECT coalesce(h.place, 1::smallint), h.job_id, true FROM awa.awaited_handlers h
+     WHERE h.key_hash = awa.hash_of_key(p_key);
 END;
 
 -- Puts parked jobs of these keys into their lanes while there are free permits, and returns how
@@ -157,13 +160,74 @@ BEGIN
     RETURN false;
 END $$;
 
+-- Returns whether a job is a workflow that has begun, and keeps its permit until it ends.
+-- params: its metadata, and the number of its attempts
+-- A worker marks a workflow in its first attempt, if it refuses children with the same key. A crash
+-- loses the mark together with _awa_awaits, so the next attempt sets it.
+CREATE OR REPLACE FUNCTION awa.keeps_key(p_metadata jsonb, p_attempt int) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN CASE WHEN p_metadata ? '_awa_awaits' THEN p_metadata -> '_awa_workflow' = '"keeps_key"'
+                ELSE p_metadata ? '_awa_workflow' AND p_attempt > 0 END IS TRUE;
+
+-- Returns the workflows among these locked jobs that keep their permits in deferred_jobs, and puts
+-- those that are parked into their lanes. A sequential workflow keeps its turn instead.
+-- moves: available (parked) -> available
+-- index: deferred_jobs and concurrency_admissions primary keys
+-- bound: the given rows, and the permits of the workflows' keys
+-- params: the transaction id, taken before any position is drawn; job ids
+CREATE OR REPLACE FUNCTION awa.keep_permits(p_txid xid8, p_ids bigint[]) RETURNS bigint[]
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    kept bigint[];
+    parked bigint[];
+BEGIN
+    SELECT array_agg(d.job_id),
+           array_agg(d.job_id) FILTER (WHERE d.state = 'available' AND d.held_by IS NULL)
+      INTO kept, parked
+      FROM awa.deferred_jobs d
+     WHERE d.job_id = ANY (p_ids)
+       AND CASE WHEN awa.keeps_key(d.metadata, d.attempt) AND NOT d.metadata ? '_awa_sequential'
+           THEN EXISTS (SELECT FROM awa.concurrency_admissions a
+                         WHERE a.key = d.concurrency_key AND a.job_id = d.job_id OFFSET 0) END;
+    IF parked IS NOT NULL THEN PERFORM awa.enter_lanes_of_keys(p_txid, parked); END IF;
+    RETURN coalesce(kept, '{}');
+END $$;
+
+-- Gives free permits to waiting workflows that have begun, and have lost theirs to a cancellation
+-- that was undone, or to a change of their key. The others queue for a permit when they are woken.
+-- index: deferred_jobs and concurrency_admissions primary keys
+-- bound: the given rows, and as many permits as awa.admit
+CREATE OR REPLACE FUNCTION awa.retake_permits(p_ids bigint[]) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    workflow record;
+BEGIN
+    FOR workflow IN
+        SELECT d.job_id, d.concurrency_key AS key, d.concurrency_limit AS places
+          FROM awa.deferred_jobs d
+         WHERE d.job_id = ANY (p_ids)
+           AND (awa.keeps_key(d.metadata, d.attempt) AND NOT d.metadata ? '_awa_sequential'
+                AND d.concurrency_key IS NOT NULL AND d.state <> 'available') IS TRUE
+         ORDER BY d.job_id
+    LOOP
+        EXIT WHEN awa.admissions_so_far() >= awa.admissions_max();
+        CONTINUE WHEN (SELECT count(*) >= workflow.places
+                              OR bool_or(a.job_id = workflow.job_id AND NOT a.is_kept)
+                         FROM awa.used_permits(workflow.key) a)
+                      OR awa.first_in_line(workflow.key) IS NOT NULL;
+        IF awa.take_place(workflow.key, workflow.job_id, workflow.places) THEN
+            PERFORM set_config('awa.admissions', (awa.admissions_so_far() + 1)::text, true);
+        END IF;
+    END LOOP;
+END $$;
+
 -- Passes the permits of jobs that end or leave their lanes to the next parked jobs, and frees the
--- others.
+-- others. Workflows keep theirs: see awa.keep_permits.
 -- moves: available (parked) -> available
 -- index: as awa.admit
 -- bound: the given rows
--- params: the transaction id, taken before any position is drawn; jobs ended by this transaction,
---         and their keys
+-- params: the transaction id, taken before any position is drawn; jobs whose new rows this
+--         transaction has written, and the keys that they had
 -- The row stays if there is a next job, so a passed permit never looks free. No lock is needed
 -- besides the job's own.
 CREATE OR REPLACE FUNCTION awa.release_places(p_txid xid8, p_ids bigint[], p_keys text[])
@@ -172,6 +236,7 @@ LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
 SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
+    kept constant bigint[] := awa.keep_permits(p_txid, p_ids);
     leaving record;
     next_ids bigint[];
     admitted bigint[] := '{}';
@@ -180,7 +245,8 @@ BEGIN
     PERFORM awa.keep_turns(p_ids);
     FOR leaving IN
         SELECT a.key, array_agg(a.place ORDER BY a.place) AS places
-          FROM (SELECT DISTINCT u.id, u.key FROM unnest(p_ids, p_keys) u(id, key)) u
+          FROM (SELECT DISTINCT u.id, u.key FROM unnest(p_ids, p_keys) u(id, key)
+                 WHERE u.id <> ALL (kept)) u
           JOIN awa.concurrency_admissions a ON a.key = u.key AND a.job_id = u.id
          GROUP BY a.key ORDER BY a.key
     LOOP

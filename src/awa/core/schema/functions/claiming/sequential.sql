@@ -2,9 +2,10 @@
 -- "continue". The *line* of a concurrency key is its sequential jobs in deferred_jobs, in any
 -- state, and the failed ones that halt it. Only the job that is first in line is admitted, and only
 -- while the key has no other admitted job. The line is derived from the jobs' rows, so a job's new
--- row must be written before its permit is released. A deadline, a cancellation or a shutdown ends
--- an attempt while its handler may go on. Then the line waits until the worker has seen the handler
--- stop. The same wait serves any job whose worker asks for it: see awa.await_own_thread.
+-- row must be written before its permit is released.
+--
+-- A timeout, a deadline, a cancellation or a shutdown ends an attempt while its handler may go on.
+-- With or without this option, that handler keeps its permit until the worker has seen it stop.
 
 CREATE OR REPLACE FUNCTION awa.is_sequential(p_key text, p_metadata jsonb) RETURNS boolean
 LANGUAGE sql IMMUTABLE
@@ -77,32 +78,31 @@ BEGIN
              WHERE h.key_hash = awa.hash_of_key(p_key) LIMIT 1);
 END $$;
 
--- Makes a key wait for the handler of an attempt that is ending. Returns whether it does.
-CREATE OR REPLACE FUNCTION awa.await_handler(p_key text, p_seq bigint, p_job bigint, p_runtime uuid)
-RETURNS boolean
+-- Makes the handlers of ending attempts keep their permits, if they may still be running.
+-- index: concurrency_admissions, stopping_handlers and runtimes primary keys
+-- bound: the given rows
+-- params: as awa.store_deferred
+-- The job is delayed too, because it could get another permit. A sequential job can't. A job without
+-- a key is only delayed if its handler has timed out while the thread of Django's ORM is busy.
+CREATE OR REPLACE FUNCTION awa.await_handlers(
+    p_ended awa.ended_attempt[], p_slot smallint, p_runtime uuid) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-    INSERT INTO awa.stopping_handlers (key_hash, lane_seq, job_id, runtime_id)
-    SELECT awa.hash_of_key(p_key), p_seq, p_job, r.id FROM awa.runtimes r
-     WHERE r.id = p_runtime AND r.releases_turns
+    INSERT INTO awa.stopping_handlers (key_hash, lane_seq, job_id, runtime_id, delays_job, place)
+    SELECT awa.hash_of_key(coalesce(j.concurrency_key, '')), j.lane_seq, j.job_id, worker.id,
+           j.error ? 'awaits_thread' OR NOT job.is_sequential,
+           (SELECT min(a.place) FROM awa.concurrency_admissions a
+             WHERE a.key = j.concurrency_key AND a.job_id = j.job_id)
+      FROM (SELECT * FROM unnest(p_ended) e
+             WHERE e.error ? 'awaits_thread'
+                OR e.concurrency_key IS NOT NULL AND awa.may_still_run(e.error) OFFSET 0) j
+      JOIN awa.runtimes worker ON worker.id = coalesce(p_runtime, awa.error_runtime(j.error))
+     CROSS JOIN LATERAL (
+           SELECT awa.is_sequential(j.concurrency_key, r.metadata) IS TRUE
+             FROM awa.claimed_row(j.slot, j.lane_id, j.lane_seq, p_slot) r) job(is_sequential)
+     WHERE worker.releases_permits
+        OR worker.releases_turns AND (job.is_sequential OR j.error ? 'awaits_thread')
     ON CONFLICT (key_hash, lane_seq) DO UPDATE SET runtime_id = excluded.runtime_id;
-    RETURN FOUND;
-END $$;
-
--- As awa.await_handler, for a handler that has timed out while the thread of Django's ORM is busy.
--- It keeps its permit, and delays its own job, which may have no key.
--- index: concurrency_admissions and stopping_handlers primary keys
-CREATE OR REPLACE FUNCTION awa.await_own_thread(p_key text, p_seq bigint, p_job bigint,
-                                                p_runtime uuid) RETURNS void
-LANGUAGE plpgsql VOLATILE AS $$
-DECLARE
-    key_ constant text := coalesce(p_key, '');
-BEGIN
-    PERFORM awa.await_handler(key_, p_seq, p_job, p_runtime);
-    UPDATE awa.stopping_handlers h
-       SET delays_job = true, place = (SELECT min(a.place) FROM awa.concurrency_admissions a
-                                        WHERE a.key = p_key AND a.job_id = p_job)
-     WHERE h.key_hash = awa.hash_of_key(key_) AND h.lane_seq = p_seq;
 END $$;
 
 -- Returns the jobs that must not become available, because their last handler still runs.
@@ -149,14 +149,12 @@ LANGUAGE sql STABLE
 
 -- Locks the job that is first in line if it is parked with this key, and returns whether it did. A
 -- job that an operation is about to cancel or erase stays parked. Otherwise, each chunk of the
--- operation would start the first job of the next chunk. Any job stays parked while its key waits
--- for a handler.
+-- operation would start the first job of the next chunk.
 -- index: deferred_jobs primary key; IS TRUE hides the other conditions from the other indexes
 CREATE OR REPLACE FUNCTION awa.lock_parked(p_key text, p_job bigint) RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     IF awa.removal_of(p_job) IS NOT NULL THEN RETURN false; END IF;
-    IF awa.awaited_handler(p_key) IS NOT NULL THEN RETURN false; END IF;
     PERFORM FROM awa.deferred_jobs d
       WHERE d.job_id = p_job
         AND (d.concurrency_key = p_key AND d.state = 'available' AND d.held_by IS NULL) IS TRUE
@@ -171,9 +169,7 @@ BEGIN
     IF NOT awa.lock_parked(p_key, p_first) THEN RETURN false; END IF;
     IF NOT awa.take_place(p_key, p_first, 1) THEN RETURN false; END IF;
     -- A new statement: another job may have had the permit meanwhile, and be back in the line.
-    IF awa.first_in_line(p_key) = p_first AND awa.awaited_handler(p_key) IS NULL THEN
-        RETURN true;
-    END IF;
+    IF awa.first_in_line(p_key) = p_first THEN RETURN true; END IF;
     DELETE FROM awa.concurrency_admissions a WHERE a.key = p_key AND a.job_id = p_first;
     RETURN false;
 END $$;

@@ -83,7 +83,8 @@ BEGIN
            (SELECT c.payloads FROM children c) AS payloads,
            array_agg(u.callback_id) AS ids, array_agg(u.lane_seq) AS seqs,
            array_agg(u.goes) AS states,
-           array_agg(u.concurrency_key) FILTER (WHERE u.metadata ? '_awa_sequential') AS lines,
+           array_agg(u.job_id) FILTER (WHERE u.concurrency_key IS NOT NULL) AS keyed,
+           array_agg(u.concurrency_key) FILTER (WHERE u.concurrency_key IS NOT NULL) AS keys,
            array_agg(u.job_id) FILTER (WHERE u.goes = 'available') AS resumed,
            array_agg(DISTINCT u.queue) FILTER (WHERE u.goes = 'available') AS queues INTO moved
       FROM due u LEFT JOIN keys ON true;  -- PostgreSQL doesn't run a CTE that nothing reads
@@ -92,7 +93,10 @@ BEGIN
         PERFORM awa.keep_child_values(moved.children, moved.payloads);
     END IF;
     PERFORM awa.insert_kept_follow_ups(moved.ids, moved.states);
-    IF moved.lines IS NOT NULL THEN PERFORM awa.admit(p_txid, moved.lines); END IF;
+    IF moved.keyed IS NOT NULL THEN  -- workflows and sequential jobs hold up their keys
+        PERFORM awa.release_places(p_txid, moved.keyed, moved.keys);
+        PERFORM awa.admit(p_txid, moved.keys);
+    END IF;
     IF moved.resumed IS NOT NULL THEN
         PERFORM awa.make_ready(p_txid, moved.resumed);
         PERFORM awa.announce_jobs(q) FROM unnest(moved.queues) q;

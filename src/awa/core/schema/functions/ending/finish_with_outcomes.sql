@@ -82,18 +82,10 @@ BEGIN
            FROM unnest(ended) j WHERE j.parent_step IS NOT NULL
             AND j.outcome IN ('completed', 'recorded') HAVING count(*) > 0;
     END IF;
-    -- The handler of an interrupted sequential job may still run, so its key waits for it.
-    IF has_concurrency_keys
-       AND (error_kinds && awa.interrupting_errors() OR 'TimeoutError' = ANY (error_kinds)) THEN
-        PERFORM awa.await_handler(j.concurrency_key, j.lane_seq, j.job_id,
-                                  coalesce(p_runtime, awa.error_runtime(j.error)))
-           FROM unnest(ended) j, awa.claimed_row(j.slot, j.lane_id, j.lane_seq, p_slot) r
-          WHERE (j.error ->> 'kind' = ANY (awa.interrupting_errors()) OR j.error ? 'still_running')
-            AND awa.is_sequential(j.concurrency_key, r.metadata);
-    END IF;
-    IF 'TimeoutError' = ANY (error_kinds) THEN
-        PERFORM awa.await_own_thread(j.concurrency_key, j.lane_seq, j.job_id, p_runtime)
-           FROM unnest(ended) j WHERE j.error ? 'awaits_thread';
+    -- A handler that outlives its attempt keeps the permit that step 6 would pass on.
+    IF has_concurrency_keys AND array_remove(error_kinds, NULL) <> '{}'
+       OR 'TimeoutError' = ANY (error_kinds) THEN
+        PERFORM awa.await_handlers(ended, p_slot, p_runtime);
     END IF;
 
     -- 4. Insert each job where its outcome sends it.
@@ -248,11 +240,12 @@ BEGIN
       FROM job j;
 END $$;
 
--- Returns the kinds of errors that end an attempt while its handler may go on. A TimeoutError does
--- so only if it has the field still_running.
-CREATE OR REPLACE FUNCTION awa.interrupting_errors() RETURNS text[]
+-- Returns whether an attempt with this error may have ended before its handler or a thread of it.
+-- `may_keep_key` in apps/worker/reporting/endings.py has the same condition.
+CREATE OR REPLACE FUNCTION awa.may_still_run(p_error jsonb) RETURNS boolean
 LANGUAGE sql IMMUTABLE
-    RETURN '{DeadlineExceeded,Cancelled,Shutdown}'::text[];
+    RETURN p_error ->> 'kind' IN ('DeadlineExceeded', 'Cancelled', 'Shutdown')
+           OR p_error ?| '{still_running,keeps_key}';
 
 -- Returns the job state that an attempt outcome leads to.
 CREATE OR REPLACE FUNCTION awa.state_after(p_outcome awa.attempt_outcome) RETURNS text
@@ -396,5 +389,6 @@ LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT awa.with_error(p_errors, n.error, p_attempt, p_ended_at, p_keep => 25)
       FROM (SELECT jsonb_strip_nulls(jsonb_build_object(
                 'duration_s', round(extract(epoch FROM p_ended_at - p_claimed_at), 3),
-                'runtime_id', p_runtime)) || (p_error - 'awaits_thread') OFFSET 0) n(error);
+                'runtime_id', p_runtime)) || (p_error - '{awaits_thread,keeps_key}'::text[])
+            OFFSET 0) n(error);
 END;

@@ -33,8 +33,9 @@ BEGIN
 END $$;
 
 -- Puts deferred jobs, locked by the caller, at the end of their lanes. Jobs with a concurrency key
--- wait until the key has a free permit. A job whose last handler still runs is postponed by a
--- second. If it stayed due, the leader would never rest, and would seem to be stuck.
+-- wait until the key has a free permit, unless they have kept one. A job whose last handler still
+-- runs is postponed by a second. If it stayed due, the leader would never rest, and would seem to
+-- be stuck.
 -- moves: scheduled | retryable -> available
 -- index: deferred_jobs primary key, then the indexes of awa.admit
 -- bound: the given rows
@@ -80,6 +81,7 @@ BEGIN
         IF parked.debounced IS NOT NULL THEN
             PERFORM awa.cancel_superseded(parked.debounced);
         END IF;
+        PERFORM awa.keep_permits(p_txid, parked.ids);
         PERFORM awa.admit(p_txid, parked.keys);
     END IF;
 END $$;

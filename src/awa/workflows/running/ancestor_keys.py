@@ -1,0 +1,48 @@
+"""A workflow keeps its concurrency key until it ends, so no job that it waits for can have it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from awa.core.db import run
+from awa.core.db.pool import Pool, connection
+from awa.core.tasks.prepare import WORKFLOW_KEY
+from awa.workflows.definition import AWAITS_KEY
+from awa.workflows.errors import WorkflowError
+from awa.workflows.journal import Entry
+from awa.workflows.replay.state import RETRY_HINT
+
+# The value of WORKFLOW_KEY with which a workflow keeps its key; see awa.keeps_key.
+KEEPS_KEY: Final = "keeps_key"
+
+
+def workflow_mark(metadata: Mapping[str, Any]) -> object:
+    """Return the value of WORKFLOW_KEY after an attempt that began with this metadata.
+
+    A workflow that has begun without the mark never gets it, because its children may have its key.
+    """
+    return metadata.get(WORKFLOW_KEY, True) if AWAITS_KEY in metadata else KEEPS_KEY
+
+
+async def refuse_ancestor_keys(pool: Pool, workflow_id: int, entries: Sequence[Entry]) -> None:
+    """Raise WorkflowError if a new child has the key of this workflow or of an ancestor."""
+    steps = {
+        key: entry.key
+        for entry in entries
+        for job in entry.jobs
+        if (key := job.options.get("concurrency_key")) is not None
+    }
+    if not steps:
+        return
+    params = {"workflow": workflow_id, "keys": list(steps)}
+    async with connection(pool) as conn:
+        ancestor = await run.row(conn, "awa.ancestor_with_key", params)
+    if ancestor is not None:  # the error doesn't name the key, which may be made of a secret
+        raise WorkflowError(
+            f"step {steps[ancestor['key']]} can't start: it has the same concurrency key as the "
+            f"workflow {ancestor['kind']} (job {ancestor['job_id']}), which keeps the key until it "
+            "ends, so they would wait for each other forever",
+            hint="give the child another key, or remove the workflow's key with "
+            f"`awa bulk set-concurrency` if it only limits the children; {RETRY_HINT}",
+        )
