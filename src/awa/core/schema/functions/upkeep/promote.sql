@@ -9,18 +9,23 @@ DECLARE
     due constant timestamptz := coalesce(p_now, clock_timestamp());
     ids bigint[];
     resuming bigint[];  -- snoozed for a shutdown
+    stand_ins bigint[];  -- for unique follow-ups
     queues text[];
 BEGIN
     PERFORM awa.require_read_committed();
-    SELECT array_agg(k.job_id), array_agg(k.job_id) FILTER (WHERE k.resumes),
-           array_agg(DISTINCT k.queue)
-      INTO ids, resuming, queues
+    SELECT coalesce(array_agg(k.job_id) FILTER (WHERE NOT k.stands_in), '{}'),
+           array_agg(k.job_id) FILTER (WHERE k.resumes),
+           array_agg(k.job_id) FILTER (WHERE k.stands_in), array_agg(DISTINCT k.queue)
+      INTO ids, resuming, stand_ins, queues
       FROM (SELECT d.job_id, d.queue,
+                   (d.metadata ? '_awa_unique' AND d.attempt = 0 AND d.unique_key IS NULL
+                    AND NOT awa.goes_first(d.metadata)) IS TRUE AS stands_in,
                    d.concurrency_key IS NULL AND awa.goes_first(d.metadata) AS resumes
               FROM awa.deferred_jobs d
              WHERE d.run_at <= due AND d.state IN ('scheduled', 'retryable')
              ORDER BY d.run_at, d.job_id LIMIT p_limit FOR UPDATE SKIP LOCKED) k;
-    IF ids IS NULL THEN RETURN 0; END IF;
+    IF stand_ins IS NOT NULL THEN PERFORM awa.exchange_stand_ins(stand_ins); END IF;
+    IF ids = '{}' THEN RETURN 0; END IF;
     PERFORM awa.pause_point('promote.after_locks');
     IF resuming IS NULL THEN
         PERFORM awa.make_ready(own_txid, ids);
