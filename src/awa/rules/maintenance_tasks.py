@@ -80,11 +80,16 @@ class Records:
         return int(has_more)
 
 
+async def close(conn: Connection, rule_id: UUID) -> None:
+    """Record the changes of an ended rule as an operation, with the retention of operations."""
+    retention_s = await run.value(conn, "awa.retention_s", {"name": "batch_op"})
+    await run.rows(conn, "awa.close_rule", {"id": rule_id, "retention_s": retention_s})
+
+
 async def retain(conn: Connection, *, keep_s: float, now: datetime | None = None) -> int:
     """Close one ended rule or delete some old records. Returns 1 if there may be more to do."""
     if (ended := await run.value(conn, "rules/unclosed")) is not None:
-        retention_s = await run.value(conn, "awa.retention_s", {"name": "batch_op"})
-        await run.rows(conn, "awa.close_rule", {"id": ended, "retention_s": retention_s})
+        await close(conn, ended)
         return 1
     params = {"keep_s": keep_s, "limit": DELETE_MAX_ROWS, "now": now}
     return int(await run.value(conn, "rules/delete_old", params))
