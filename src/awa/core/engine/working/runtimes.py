@@ -139,7 +139,7 @@ async def register(
     `schedules` are the names of the schedules that its program `app` declares, or None. `kinds`
     lists the kinds that it can run, and `on_failed` the kinds with such a hook. If it `isolates`
     the jobs that may kill it, its crash doesn't count as an attempt. If it `releases_turns`,
-    sequential keys and workflows wait for its handlers to stop. `max_workers` is the number of
+    concurrency keys and workflows wait for its handlers to stop. `max_workers` is the number of
     slots that its queues share.
     """
     db_now = await run.value(
