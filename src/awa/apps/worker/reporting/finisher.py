@@ -30,6 +30,7 @@ from awa.apps.worker.reporting.endings import (
     ending_of,
     failures_of,
     is_plain,
+    may_keep_key,
     queue_and_final_outcome,
     recorded_states,
     split_into_calls,
@@ -90,7 +91,7 @@ class Finisher:
         self._is_saturated = is_saturated
         self._waiting: deque[Attempt] = deque()
         self._batch: list[Attempt] = []  # being sent
-        self._stopped: list[Attempt] = []  # whose handlers a workflow or a key may wait for
+        self._stopped: list[Attempt] = []  # whose handlers a workflow may wait for
         self._waiting_bytes = 0
         self._has_work = asyncio.Event()
         self._stopping = asyncio.Event()
@@ -118,7 +119,7 @@ class Finisher:
 
     def _note_stopped(self, attempt: Attempt) -> None:
         """Remember that a stopped handler has ended. A deadline first ends only the attempt."""
-        if _is_awaited(attempt) and (attempt.ended or attempt.why is not StopReason.DEADLINE):
+        if is_in_workflow(attempt) and (attempt.ended or attempt.why is not StopReason.DEADLINE):
             self._stopped.append(attempt)
             self._has_work.set()
 
@@ -128,11 +129,7 @@ class Finisher:
         self._stopped = [
             attempt for attempt in stopped if attempt.is_open() and not attempt.ledger.dead
         ]
-        ended = [attempt for attempt in stopped if not attempt.is_open()]
-        if any(attempt.row.sequential or attempt.awaits_thread for attempt in ended):
-            self.has_stopped_awaited = True
-            self._on_not_owned()  # the heartbeat releases their keys
-        await release_workflows(self._pool, list(filter(is_in_workflow, ended)))
+        await release_workflows(self._pool, [a for a in stopped if not a.is_open()])
 
     def unstored(self) -> list[Attempt]:
         """Return the attempts whose end is being sent, or waits for that."""
@@ -296,7 +293,7 @@ class Finisher:
                 for attempt in endings
                 if attempt.row.lane_seq in lost and attempt.why is None
             )
-            self._stopped += filter(_is_awaited, late)
+            self._stopped += filter(is_in_workflow, late)
         counts: defaultdict[tuple[str, str], int] = defaultdict(int)
         busy_s: defaultdict[str, float] = defaultdict(float)
         not_owned = 0
@@ -310,8 +307,10 @@ class Finisher:
                 counts[queue, outcome] += len(attempts) - lost_count
         metrics.ended(counts, busy_s, not_owned)
         self._on_ended(busy_s)
-        if not_owned:
-            self._on_not_owned()
+        if not_owned or ledger.may_keep_keys:
+            ledger.may_keep_keys = False
+            self.has_stopped_awaited = True
+            self._on_not_owned()  # the heartbeat releases the keys of handlers that have stopped
 
     async def _send_in_halves(
         self, endings: list[Attempt], problem: Exception, *, sent_before: bool
@@ -355,11 +354,6 @@ class Finisher:
 
 def _at_positions(attempts: list[Attempt], positions: set[int]) -> list[Attempt]:
     return [attempt for attempt in attempts if attempt.row.lane_seq in positions]
-
-
-def _is_awaited(attempt: Attempt) -> bool:
-    """Return whether a workflow, key or retry waits for the handler, if the attempt ends first."""
-    return is_in_workflow(attempt) or bool(attempt.row.sequential) or attempt.awaits_thread
 
 
 async def _send_with_results(
@@ -416,6 +410,7 @@ async def _finish(conn: Connection, ledger: WorkerLedger, endings: list[Attempt]
     Returns the state of each position that was ours.
     """
     results = [ending_of(attempt) for attempt in endings]
+    ledger.may_keep_keys |= any(map(may_keep_key, results))
     if not any(attempt.followers or attempt.if_failed for attempt in endings):
         return await finish(conn, ledger.runtime_id, results)
     # No savepoint within the transaction of the results.

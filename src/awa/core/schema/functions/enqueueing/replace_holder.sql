@@ -107,6 +107,9 @@ BEGIN
             j.tags, j.metadata, j.kept_columns),
            has_turn = CASE WHEN d.concurrency_key = j.concurrency_key THEN d.has_turn END
      WHERE d.job_id = j.job_id;
+    IF p_old.concurrency_key IS NOT NULL THEN  -- a workflow keeps its permit after a crash
+        PERFORM awa.release_places(p_txid, ARRAY[j.job_id], ARRAY[p_old.concurrency_key]);
+    END IF;
     IF j.state <> p_old.state THEN
         PERFORM awa.follow_keys(ARRAY[j.job_id], ARRAY[j.unique_key], ARRAY[j.queue],
                                 ARRAY[p_old.state], ARRAY[j.state]);
