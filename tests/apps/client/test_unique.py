@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 import awa
-from tests.fixtures.refusals import details, fields
+from tests.fixtures.refusals import details
 
 BY_ACCOUNT: awa.UniqueOpts = {"by_args": ["account"]}
 
@@ -153,14 +153,6 @@ async def test_unique_options_of_a_task_apply_to_its_jobs(client: awa.AsyncClien
     wrong: Any = {"by_arg": True}
     with pytest.raises(awa.ValidationError, match="by_arg"):
         client.task(Other, unique_opts=wrong)(other_handler)
-
-
-async def test_follow_up_cannot_be_unique(client: awa.AsyncClient) -> None:
-    from awa.apps.worker.attempts.follow_ups import make_follow_up
-    from awa.core.tasks.task import Tasks
-
-    with pytest.raises(awa.ValidationError, check=fields("unique_opts")):
-        make_follow_up(Sync(), {"unique_opts": BY_ACCOUNT}, Tasks())
 
 
 async def test_cancel_by_unique_key_cancels_the_job(client: awa.AsyncClient) -> None:

@@ -104,7 +104,7 @@ async def test_answer_to_a_request_for_approval_locks_no_closed_slot(world, answ
 
 @pytest.mark.parametrize("state", ["scheduled", "available", "running", "retried", "completed"])
 @pytest.mark.parametrize("name", TASKS)
-async def test_enqueue_locks_a_closed_slot_only_to_replace_a_job_in_it(world, client, name, state):
+async def test_enqueue_locks_a_closed_slot_only_for_a_waiting_job_in_it(world, client, name, state):
     @client.task(**TASKS[name])
     async def sync(n: int) -> None: ...
 
@@ -128,8 +128,8 @@ async def test_enqueue_locks_a_closed_slot_only_to_replace_a_job_in_it(world, cl
                 await insert_job(world.conn, sync.draft(1))
             with suppress(awa.UniqueConflict):
                 await insert_many_jobs(world.conn, [sync.draft(1), sync.draft(3)])
-        replaces = state == "available" and name in ("replaced", "debounced")
-        assert await locked_slots(world) == ([0] if replaces else [])
+        locks = state == "available" and name in ("ignored", "replaced", "debounced")
+        assert await locked_slots(world) == ([0] if locks else [])
 
 
 @pytest.mark.parametrize("resolution", ["complete", "fail", "retry", "resume", "heartbeat"])

@@ -103,6 +103,14 @@ EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
                                    p_values)::text, stand_in, nul)::json;
 END $$;
 
+-- Returns what follows the flags in a stored unique key, for a call in the scope of another key.
+-- params: that key; then as awa.unique_recipe
+CREATE OR REPLACE FUNCTION awa.key_in_scope(p_recipe bytea, p_kind text, p_args json, p_opts jsonb,
+                                            p_at timestamptz) RETURNS bytea
+LANGUAGE sql IMMUTABLE
+    RETURN substr(awa.scoped_recipe(awa.unique_recipe(p_kind, p_args, p_opts, p_at),
+                                    awa.scope_digest(p_recipe)), 3);
+
 -- Returns the stored unique key of a job for a new kind or new arguments, or null if it can't be
 -- computed.
 -- params: the stored key; the old and the new kind; the old and the new arguments
@@ -125,7 +133,7 @@ BEGIN
         IF opts IS NULL THEN RETURN NULL; END IF;
     END IF;
     IF flags & 6 <> 0 THEN p_new := awa.completed_args(p_kind, p_new); END IF;
-    RETURN substr(p_recipe, 1, 2) || substr(awa.unique_recipe(p_kind, p_new, opts, at), 3);
+    RETURN substr(p_recipe, 1, 2) || awa.key_in_scope(p_recipe, p_kind, p_new, opts, at);
 EXCEPTION WHEN invalid_parameter_value THEN  -- the arguments lack a field of by_args
     RETURN NULL;
 END $$;
@@ -136,10 +144,10 @@ CREATE OR REPLACE FUNCTION awa.is_recipe_of(p_recipe bytea, p_kind text, p_args 
                                             p_opts jsonb, p_at timestamptz) RETURNS boolean
 LANGUAGE plpgsql STABLE STRICT COST 1000 AS $$
 BEGIN
-    IF substr(awa.unique_recipe(p_kind, awa.completed_args(p_task, p_args), p_opts, p_at), 3)
+    IF awa.key_in_scope(p_recipe, p_kind, awa.completed_args(p_task, p_args), p_opts, p_at)
        = substr(p_recipe, 3) THEN RETURN true; END IF;
     -- The job may be older than the description of its task.
-    RETURN substr(awa.unique_recipe(p_kind, p_args, p_opts, p_at), 3) = substr(p_recipe, 3);
+    RETURN awa.key_in_scope(p_recipe, p_kind, p_args, p_opts, p_at) = substr(p_recipe, 3);
 EXCEPTION WHEN invalid_parameter_value THEN
     RETURN false;
 END $$;
@@ -153,6 +161,7 @@ DECLARE
     template constant text := (SELECT k.concurrency_key FROM awa.task_keys k WHERE k.kind = p_kind);
     old_key text := '';
     new_key text := '';
+    suffix constant text := coalesce(substring(p_key FROM '@scope-[0-9a-f]{16}$'), '');
     part text[];
 BEGIN
     FOR part IN SELECT regexp_matches(template, '([^{]+)|[{]([^}]*)[}]', 'g') LOOP
@@ -160,7 +169,8 @@ BEGIN
         new_key := new_key || coalesce(part[1], CASE WHEN json_typeof(p_new -> part[2])
                                                 IN ('string', 'number') THEN p_new ->> part[2] END);
     END LOOP;
-    RETURN CASE WHEN old_key = p_key AND length(new_key) >= 1 AND length(new_key) <= 200
+    new_key := new_key || suffix;  -- see awa.scope_suffix
+    RETURN CASE WHEN old_key || suffix = p_key AND length(new_key) >= 1 AND length(new_key) <= 200
                 THEN new_key END;
 EXCEPTION WHEN data_exception THEN  -- NUL characters
     RETURN NULL;

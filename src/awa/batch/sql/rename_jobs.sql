@@ -35,9 +35,9 @@ BEGIN
          CROSS JOIN LATERAL (
                SELECT d.key, CASE WHEN d.key IS NULL
                       THEN awa.changed_recipe(j.unique_key, j.kind, p_kind, j.args, j.args)
-                      ELSE substr(j.unique_key, 1, 2) || substr(awa.unique_recipe(
-                          p_kind, NULL, jsonb_build_object('key', p_kind || ' ' || d.key),
-                          now()), 3)
+                      ELSE substr(j.unique_key, 1, 2) || awa.key_in_scope(
+                          j.unique_key, p_kind, NULL, jsonb_build_object('key', p_kind || ' '
+                              || replace(d.key, awa.scope_suffix(j.unique_key), '')), now())
                       END AS uniqueness
                  FROM (SELECT awa.renamed_debounce_key(j.unique_key, j.queue, j.concurrency_key,
                                                        j.kind, p_kind) OFFSET 0) d(key) OFFSET 0) n

@@ -54,9 +54,11 @@ HARMLESS_KEYS: Final = {
     "_awa_original_queue": "records a change for the job's history",
     "_awa_progress": "is what an earlier attempt has reported",
     "_awa_resumes": "says whether a job that a shutdown has stopped goes first, and can expire",
+    "_awa_round": "gives a round of a workflow its own idempotency key",
     "_awa_scope": "names the keys of the context that say whose work the job is",
     "_awa_timeout": "limits the time of each attempt, whenever and wherever it runs",
     "_awa_trace": "links the job to a trace",
+    "_awa_unique": "has the options of a unique follow-up until another transaction frees its key",
 }
 """The other keys that Awa writes into the metadata, and why no operation has to consider them."""
 

@@ -50,9 +50,9 @@ BEGIN
     IF due.workflows IS NOT NULL THEN
         INSERT INTO awa.workflow_steps (workflow_id, key, type, function, value, children)
         SELECT given.workflow_id, given.key || '!', 'handled', 'awa.on_cancel', '[]',
-               int8multirange(int8range(enqueued.job_id, enqueued.job_id + 1))
-          FROM unnest(due.workflows, due.keys) WITH ORDINALITY given(workflow_id, key, ord)
-          JOIN awa.enqueue_many(due.args, due.options) enqueued ON enqueued.ord = given.ord;
+               int8multirange(int8range(given.job_id, given.job_id + 1))
+          FROM unnest(due.workflows, due.keys, awa.enqueue_follow_ups(due.args, due.options))
+               given(workflow_id, key, job_id);
     END IF;
     DELETE FROM awa.workflow_chores chore
      WHERE chore.id = ANY (p_chores) AND chore.workflow_id <> ALL (busy);

@@ -13,13 +13,12 @@ from typing import Any
 from awa.apps.worker.support.exceptions import only_exceptions
 from awa.core import context
 from awa.core.db.run import Connection
-from awa.core.engine.inserting.enqueue import enqueue_many
+from awa.core.engine.inserting.enqueue import enqueue_follow_ups
 from awa.core.engine.observing import metrics
-from awa.core.errors import invalid_field
 from awa.core.job import ENQUEUED_BY_KEY, Job
 from awa.core.options import JobOptions, check_options
 from awa.core.tasks.draft_connections import FOR_LATER_JOBS, warn_of_unused
-from awa.core.tasks.prepare import NewJob, prepare
+from awa.core.tasks.prepare import NewJob, check_complete, prepare, prepare_unchecked
 from awa.core.tasks.task import FollowUps, Tasks
 from awa.core.telemetry import tracing
 
@@ -28,14 +27,6 @@ def make_follow_up(args: object, options: JobOptions, tasks: Tasks) -> NewJob:
     """Return a follow-up, checked. Raises ValidationError as an insert does."""
     job = prepare(args, check_options(options), tasks)
     warn_of_unused([args], FOR_LATER_JOBS)
-    if "unique_opts" in job.options:
-        # Its insert might wait for another transaction with the same key. That would delay the
-        # end of up to a thousand attempts.
-        raise invalid_field(
-            "unique_opts",
-            "a follow-up can't be unique or debounced",
-            hint="insert the job in the handler, with client.insert",
-        )
     return job
 
 
@@ -46,18 +37,25 @@ def follow_ups_from(hook: FollowUps[Any], job: Job[Any], tasks: Tasks) -> list[N
     if returned is None:
         returned = []
     calls = returned if isinstance(returned, list | tuple) else [returned]
+    warn_of_unused(calls, FOR_LATER_JOBS)
     # Middleware and the attempt's span have ended, so these jobs get the contexts of the job.
-    jobs = [context.call_with(job.context, make_follow_up, call, {}, tasks) for call in calls]
+    jobs = [context.call_with(job.context, prepare_unchecked, call, {}, tasks) for call in calls]
     inherited: dict[str, Any] = {ENQUEUED_BY_KEY: job.id}
     if (trace := job.metadata.get(tracing.KEY)) is not None:
         inherited[tracing.KEY] = trace
     for follow_up in jobs:
-        follow_up.options["metadata"] = follow_up.options.get("metadata", {}) | inherited
+        options = follow_up.options
+        metadata = context.with_scope(options.get("metadata", {}), job.metadata)
+        if "unique_opts" in options and (keys := sorted(job.context)):
+            # Without a declared scope, the whole context counts. Nobody could act on a refusal.
+            metadata = {context.SCOPE_KEY: keys, **metadata}
+        options["metadata"] = {**metadata, **inherited}
+        check_complete(options)
     return jobs
 
 
 async def insert_follow_ups(conn: Connection, jobs: Sequence[NewJob]) -> None:
     """Insert follow-ups in the caller's transaction."""
-    await enqueue_many(conn, jobs)
+    await enqueue_follow_ups(conn, jobs)
     for queue, count in Counter(job.options["queue"] for job in jobs).items():
         metrics.INSERTED.add(count, queue)

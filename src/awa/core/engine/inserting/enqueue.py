@@ -53,7 +53,7 @@ async def enqueue_one(conn: Connection | Route, job: NewJob, *, alone: bool = Fa
     `alone` means that the caller has no open transaction.
     """
     if DEPENDENT & job.options.keys() or isinstance(conn, Route):
-        (inserted,) = await enqueue_many(conn, [job])
+        (inserted,) = await enqueue_many(conn, [job], alone=alone)
         return inserted
     if alone and len(job.args_json) <= SMALL_JOB_BYTES and conn not in run.needs_transaction:
         params = {"args": json_array([job.args_json]), "options": json.dumps(job.options).decode()}
@@ -67,11 +67,13 @@ async def enqueue_one(conn: Connection | Route, job: NewJob, *, alone: bool = Fa
     return Inserted(ids[0], state, at)
 
 
-async def enqueue_many(conn: Connection | Route, jobs: Sequence[NewJob]) -> list[Inserted]:
+async def enqueue_many(
+    conn: Connection | Route, jobs: Sequence[NewJob], *, alone: bool = False
+) -> list[Inserted]:
     """Add jobs, up to 10,000 or 16 MiB per statement, and return them in the order given.
 
     Raises UniqueConflict if one is a duplicate, and adds none. Unique jobs must fit into one
-    statement.
+    statement. `alone` means that the caller has no open transaction.
     """
     shared = jobs[0].options if jobs else {}
     are_alike = not DEPENDENT & shared.keys() and all(job.options == shared for job in jobs)
@@ -88,7 +90,7 @@ async def enqueue_many(conn: Connection | Route, jobs: Sequence[NewJob]) -> list
         )
     inserted: list[Inserted] = []
     for chunk in chunks(jobs, lambda job: len(job.args_json)):
-        rows = await _enqueue_chunk(conn, chunk)
+        rows = await _enqueue_chunk(conn, chunk, alone=alone)
         if rows and rows[0][-1] == "conflict":
             raise _conflict(jobs, rows)
         inserted += [Inserted(*row) for _, *row in rows]
@@ -96,15 +98,30 @@ async def enqueue_many(conn: Connection | Route, jobs: Sequence[NewJob]) -> list
 
 
 async def _enqueue_chunk(
-    conn: Connection | Route, jobs: Sequence[NewJob]
+    conn: Connection | Route, jobs: Sequence[NewJob], *, alone: bool
 ) -> Sequence[tuple[Any, ...]]:
     if isinstance(conn, Route):
         return await conn.enqueue(jobs)
-    params = {
+    return await run.tuples(conn, "engine/enqueue_many", _params(jobs, alone=alone))
+
+
+def _params(jobs: Sequence[NewJob], *, alone: bool = False) -> dict[str, object]:
+    options = [job.options for job in jobs]
+    if alone:
+        options[0] = options[0] | {"alone": True}
+    return {
         "args": json_array([job.args_json for job in jobs]),
-        "options": json.dumps([job.options for job in jobs]).decode(),
+        "options": json.dumps(options).decode(),
     }
-    return await run.tuples(conn, "engine/enqueue_many", params)
+
+
+async def enqueue_follow_ups(conn: Connection, jobs: Sequence[NewJob]) -> None:
+    """As `enqueue_many`, but leaves out duplicates, and waits for no transaction with their key."""
+    if not any("unique_opts" in job.options for job in jobs):
+        await enqueue_many(conn, jobs)
+        return
+    for chunk in chunks(jobs, lambda job: len(job.args_json)):
+        await run.value(conn, "awa.enqueue_follow_ups", _params(chunk))
 
 
 async def enqueue_alike(

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from awa.core import json
+from awa.core import context, json
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine.inserting.route import Route
@@ -12,25 +12,27 @@ from awa.core.tasks.prepare import NewJob
 
 async def holder(conn: Connection, job: NewJob) -> int | None:
     """Return the id of the job that holds the key which a job like this one would have."""
-    job_id: int | None = await run.value(conn, "awa.unique_holder", _key_params(job))
-    return job_id
+    return (await holder_and_cancelled(conn, job))[0]
 
 
 async def holder_and_cancelled(conn: Connection, job: NewJob) -> tuple[int | None, list[int]]:
     """As `holder`, and also return the cancelled jobs that would take the key after an undo."""
-    ((job_id, cancelled),) = await run.tuples(conn, "awa.jobs_with_key", _key_params(job))
-    return job_id, list(cancelled)
-
-
-def _key_params(job: NewJob) -> dict[str, object]:
     options = job.options
-    return {
+    unique_opts = options.get("unique_opts", {})
+    # Without a context, the call still mustn't find an older job that is somebody's work.
+    metadata = {context.SCOPE_KEY: context.declared_scope()} | options.get("metadata", {})
+    if metadata[context.SCOPE_KEY]:
+        scope = {name: metadata.get(name) for name in (context.KEY, context.SCOPE_KEY)}
+        unique_opts = unique_opts | {"scope": scope}
+    params = {
         "kind": options.get("kind"),
         "args": job.args_json.decode(),
         "queue": options["queue"],
-        "unique_opts": json.dumps(options.get("unique_opts", {})).decode(),
+        "unique_opts": json.dumps(unique_opts).decode(),
         "run_at": options.get("run_at"),
     }
+    ((job_id, cancelled),) = await run.tuples(conn, "awa.jobs_with_key", params)
+    return job_id, list(cancelled)
 
 
 async def holders(conn: Connection | Route, ids: Sequence[int]) -> dict[int, Row] | None:

@@ -44,7 +44,7 @@ END $$;
 -- restored. One snapshot shows both, so a job that an operation cancels or restores is in either.
 -- index: unique_keys primary key, finished_jobs_cancelled_keys
 -- bound: newest_max jobs for each recipe
--- params: as awa.unique_holder
+-- params: as awa.unique_holder, with the metadata in the field `scope` of the options
 -- A key has one job at a time, so an operation's job is among the newest when the next call comes.
 CREATE OR REPLACE FUNCTION awa.jobs_with_key(
     p_kind text, p_args json, p_queue text, p_unique_opts jsonb, p_run_at timestamptz)
@@ -52,24 +52,30 @@ RETURNS TABLE (holder bigint, cancelled bigint[])
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
     newest_max constant int := 20;
+    metadata constant jsonb := p_unique_opts -> 'scope';
+    scope constant jsonb := awa.scope_of(metadata);
+    keys constant jsonb := metadata -> '_awa_scope';
+    unscoped bytea[];
     recipes bytea[];
 BEGIN
-    PERFORM awa.check_unique_opts(p_unique_opts);
-    recipes := awa.possible_recipes(p_kind, p_args, p_unique_opts,
-                                    coalesce(p_run_at, clock_timestamp()));
+    PERFORM awa.check_unique_opts(p_unique_opts - 'scope');
+    unscoped := awa.possible_recipes(p_kind, p_args, p_unique_opts,
+                                     coalesce(p_run_at, clock_timestamp()));
+    recipes := awa.recipes_in_scope(unscoped, p_queue, metadata);
     RETURN QUERY
     SELECT (SELECT held.job_id
               FROM unnest(recipes) WITH ORDINALITY given(recipe, place)
               JOIN awa.unique_keys held ON held.key = awa.held_key(given.recipe, p_queue)
              ORDER BY given.place LIMIT 1),
            ARRAY(SELECT job.job_id
-                   FROM unnest(recipes) given(recipe)
+                   FROM (SELECT DISTINCT unnest(recipes || unscoped)) given(recipe)
                   CROSS JOIN LATERAL (
-                        SELECT ended.job_id FROM awa.finished_jobs ended
+                        SELECT ended.job_id, ended.metadata FROM awa.finished_jobs ended
                          WHERE ended.state = 'cancelled' AND ended.unique_key IS NOT NULL
                            AND substr(ended.unique_key, 3, 32) = substr(given.recipe, 3, 32)
                            AND CASE get_byte(ended.unique_key, 1) & 1 WHEN 1 THEN ended.queue
                                     ELSE '' END
                                = CASE get_byte(given.recipe, 1) & 1 WHEN 1 THEN p_queue ELSE '' END
-                         ORDER BY ended.finalized_at DESC LIMIT newest_max) job);
+                         ORDER BY ended.finalized_at DESC LIMIT newest_max) job
+                  WHERE scope IS NULL OR awa.context_values(job.metadata, keys) = scope);
 END $$;

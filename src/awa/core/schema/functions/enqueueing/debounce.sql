@@ -6,19 +6,26 @@
 -- moves: nothing -> scheduled; the moves of awa.replace_holder and awa.cancel_superseded
 -- index: the indexes of the functions that it calls
 -- bound: one job, 1,000 tries; waits for open transactions that have called with the same key
--- params: arguments and options, which have been checked
+-- params: arguments and options, which have been checked; the result of awa.new_recipe
 CREATE OR REPLACE FUNCTION awa.enqueue_debounced(
-    p_args json, o awa.job_options, OUT job_id bigint, OUT outcome text, OUT state text,
-    OUT created_at timestamptz)
+    p_args json, o awa.job_options, p_recipe bytea, OUT job_id bigint, OUT outcome text,
+    OUT state text, OUT created_at timestamptz)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
-    uniqueness constant bytea := awa.unique_recipe(o.kind, p_args, o.unique_opts, now());
-    job_key constant bytea := awa.held_key(uniqueness, o.queue);
+    job_key constant bytea := awa.held_key(p_recipe, o.queue);
+    suffix constant text := awa.scope_suffix(p_recipe);
     no_job constant bigint := 0;
 BEGIN
     IF o.concurrency_key IS NULL THEN
         RAISE EXCEPTION 'a debounced job needs a concurrency key' USING ERRCODE = '22023';
+    END IF;
+    IF right(o.concurrency_key, length(suffix)) <> suffix THEN  -- an exported key has it already
+        IF length(o.concurrency_key || suffix) > 200 THEN
+            o.concurrency_key
+                := 'debounce:' || encode(sha256(convert_to(o.concurrency_key, 'UTF8')), 'hex');
+        END IF;
+        o.concurrency_key := o.concurrency_key || suffix;
     END IF;
     FOR round IN 1 .. 1000 LOOP
         PERFORM awa.pause_point('debounce.before_key');
@@ -30,7 +37,7 @@ BEGIN
             -- Drawn while the key is held, so that the later call has the higher id.
             job_id := nextval('awa.job_positions');
             UPDATE awa.unique_keys k SET job_id = enqueue_debounced.job_id WHERE k.key = job_key;
-            PERFORM awa.insert_jobs(own_txid, created_at, ARRAY[job_id], ARRAY[uniqueness],
+            PERFORM awa.insert_jobs(own_txid, created_at, ARRAY[job_id], ARRAY[p_recipe],
                                     ARRAY[p_args], ARRAY[o]);
             PERFORM awa.cancel_superseded(ARRAY[job_key]);
             outcome := 'inserted'; state := 'scheduled';

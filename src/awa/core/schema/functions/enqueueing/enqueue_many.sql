@@ -5,7 +5,8 @@
 --        key of unique_keys
 -- bound: the given rows; the caller splits it at 10,000 jobs
 -- params: the arguments of each job, and an array with an object for each job (see
---         awa.job_options); what an object leaves out has its default
+--         awa.job_options); what an object leaves out has its default. If the first has
+--         "alone": true, the transaction has no other changes, so no job is kept waiting for it.
 -- The outcome is inserted, or, for a duplicate of a unique job, ignored, replaced or conflict. Then
 -- job_id is the id of the job that holds the key, and state is null. If one job conflicts, none is
 -- inserted, and only the conflicts are returned; job_id is null if the holder is in the same set.
@@ -19,6 +20,7 @@ DECLARE
     options constant awa.job_options[]
         := ARRAY(SELECT jsonb_populate_recordset(awa.default_options(), p_options));
     n constant int := cardinality(options);
+    keeps_waiting constant boolean := p_options -> 0 -> 'alone' IS DISTINCT FROM 'true';
     ids bigint[];
 BEGIN
     PERFORM awa.require_read_committed();
@@ -29,7 +31,7 @@ BEGIN
     IF pg_column_size(p_args) > 1500 THEN PERFORM awa.prefer_lz4(); END IF;
     IF n = 1 THEN
         PERFORM awa.check_job(options[1]);
-        RETURN QUERY SELECT 1, e.* FROM awa.enqueue_one(p_args[1], options[1]) e;
+        RETURN QUERY SELECT 1, e.* FROM awa.enqueue_one(p_args[1], options[1], keeps_waiting) e;
         RETURN;
     END IF;
     PERFORM awa.check_jobs(options);
@@ -37,7 +39,7 @@ BEGIN
         RETURN QUERY SELECT * FROM awa.enqueue_each(p_args, options);
         RETURN;
     ELSIF EXISTS (SELECT FROM unnest(options) o WHERE o.unique_opts IS NOT NULL) THEN
-        RETURN QUERY SELECT * FROM awa.enqueue_unique(p_args, options);
+        RETURN QUERY SELECT * FROM awa.enqueue_unique(p_args, options, keeps_waiting);
         RETURN;
     END IF;
     ids := ARRAY(SELECT nextval('awa.job_positions') FROM generate_series(1, n));

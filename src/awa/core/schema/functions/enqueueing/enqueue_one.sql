@@ -3,26 +3,28 @@
 -- index: unique_keys primary key, the indexes of awa.admit_new and awa.insert_jobs
 -- bound: one row; waits for transactions that are about to take or release the key, as any unique
 --        index does
--- params: arguments and options, which have been checked
+-- params: arguments and options, which have been checked; whether an ignored call keeps the holder
+--         waiting (see awa.keep_waiting)
 -- The key is taken before the job is written. If another transaction was about to take or release
 -- it, the insert waits, and a new statement then reads the holder. If there is none any more, the
 -- loop tries again.
 CREATE OR REPLACE FUNCTION awa.enqueue_one(
-    p_args json, o awa.job_options, OUT job_id bigint, OUT outcome text, OUT state text,
-    OUT created_at timestamptz)
+    p_args json, o awa.job_options, p_keeps_waiting boolean DEFAULT true, OUT job_id bigint,
+    OUT outcome text, OUT state text, OUT created_at timestamptz)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     started constant timestamptz := clock_timestamp();
     new_state constant text := CASE WHEN o.run_at > started THEN 'scheduled' ELSE 'available' END;
-    uniqueness constant bytea := CASE WHEN o.unique_opts IS NOT NULL THEN
-        awa.new_recipe(o.kind, p_args, o.unique_opts, coalesce(o.run_at, started), o.queue) END;
+    uniqueness constant bytea := CASE WHEN o.unique_opts IS NOT NULL THEN awa.new_recipe(
+        o.kind, p_args, o.unique_opts, coalesce(o.run_at, started), o.queue, o.metadata) END;
     job_key constant bytea := awa.held_key(uniqueness, o.queue);
     new_id constant bigint := nextval('awa.job_positions');
     rounds_limit constant int := 100;
 BEGIN
     IF awa.is_debounced(uniqueness) THEN
-        SELECT * INTO job_id, outcome, state, created_at FROM awa.enqueue_debounced(p_args, o);
+        SELECT * INTO job_id, outcome, state, created_at
+          FROM awa.enqueue_debounced(p_args, o, uniqueness);
         RETURN;
     END IF;
     created_at := started;
@@ -46,6 +48,9 @@ BEGIN
             WHEN 'ignore' THEN 'ignored'
             WHEN 'replace' THEN awa.replace_holder(own_txid, job_id, job_key, p_args, o)
             ELSE 'conflict' END;
+        IF outcome = 'ignored' AND p_keeps_waiting AND round < rounds_limit THEN
+            CONTINUE WHEN NOT awa.keep_waiting(ARRAY[job_id], ARRAY[job_key]);
+        END IF;
         IF outcome <> 'again' THEN RETURN; END IF;
         PERFORM pg_sleep(0.01);
     END LOOP;
@@ -100,9 +105,10 @@ BEGIN
 END $$;
 
 -- Returns the job that holds the unique key of a job with these arguments and options, or null.
--- index: unique_keys primary key
-CREATE OR REPLACE FUNCTION awa.unique_holder(kind text, args json, queue text, unique_opts jsonb,
-                                             run_at timestamptz DEFAULT NULL)
+-- index: the indexes of awa.new_recipe
+CREATE OR REPLACE FUNCTION awa.unique_holder(
+    kind text, args json, queue text, unique_opts jsonb, run_at timestamptz DEFAULT NULL,
+    metadata jsonb DEFAULT NULL)
 RETURNS bigint
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
@@ -110,7 +116,7 @@ DECLARE
     job_key bytea;
 BEGIN
     PERFORM awa.check_unique_opts(unique_opts);
-    job_key := awa.held_key(awa.new_recipe(kind, args, unique_opts,
-                                          coalesce(run_at, clock_timestamp()), queue), queue);
+    job_key := awa.held_key(awa.new_recipe(
+        kind, args, unique_opts, coalesce(run_at, clock_timestamp()), queue, metadata), queue);
     RETURN (SELECT k.job_id FROM awa.unique_keys k WHERE k.key = job_key);
 END $$;

@@ -2,10 +2,11 @@
 -- moves: nothing -> available | scheduled
 -- index: unique_keys primary key, the indexes of awa.insert_jobs
 -- bound: the given rows
--- params: arguments and options, which have been checked
+-- params: as awa.enqueue_one, for several jobs
 -- Two jobs with the same key in one set behave like two inserts. Keys are taken in ascending order,
 -- so that two sets with the same keys can't deadlock.
-CREATE OR REPLACE FUNCTION awa.enqueue_unique(p_args json[], p_options awa.job_options[])
+CREATE OR REPLACE FUNCTION awa.enqueue_unique(
+    p_args json[], p_options awa.job_options[], p_keeps_waiting boolean)
 RETURNS TABLE (ord int, job_id bigint, outcome text, state text, created_at timestamptz)
 LANGUAGE plpgsql VOLATILE AS $$
 #variable_conflict use_column
@@ -23,9 +24,18 @@ BEGIN
       FROM (SELECT u.ordinality AS ord, u.queue, u.run_at, nextval('awa.job_positions') AS id,
                    CASE WHEN u.unique_opts IS NOT NULL
                         THEN awa.new_recipe(u.kind, u.args, u.unique_opts,
-                                            coalesce(u.run_at, started), u.queue) END AS uniqueness
+                                            coalesce(u.run_at, started), u.queue, u.metadata)
+                   END AS uniqueness
               FROM ROWS FROM (unnest(p_args), unnest(p_options)) WITH ORDINALITY AS u(args)) k;
-    taken := awa.take_keys_of_set(batch.ids, batch.uniqueness_list, batch.keys, batch.states);
+    FOR round IN 1 .. 100 LOOP
+        taken := awa.take_keys_of_set(batch.ids, batch.uniqueness_list, batch.keys, batch.states);
+        EXIT WHEN NOT p_keeps_waiting OR (
+            SELECT awa.keep_waiting(array_agg(t.holder), array_agg(t.key))
+              FROM unnest(taken.keys, taken.holders) t(key, holder)
+             WHERE t.holder <> ALL (batch.ids) AND t.key IN (
+                   SELECT u.key FROM ROWS FROM (unnest(batch.keys), unnest(p_options)) AS u(key)
+                    WHERE u.unique_opts ->> 'on_conflict' = 'ignore')) IS NOT FALSE;
+    END LOOP;
     -- Jobs whose key was taken by an earlier job, of this set or another.
     RETURN QUERY
     SELECT u.ordinality::int, CASE WHEN t.holder <> ALL (batch.ids) THEN t.holder END, 'conflict',
@@ -116,7 +126,7 @@ END $$;
 -- none is added.
 -- index: the indexes of awa.enqueue_one
 -- bound: the given rows
--- params: as awa.enqueue_unique
+-- params: arguments and options, which have been checked
 -- Debounced jobs wait for each other, so they come last, in the order of their keys.
 CREATE OR REPLACE FUNCTION awa.enqueue_each(p_args json[], p_options awa.job_options[])
 RETURNS TABLE (ord int, job_id bigint, outcome text, state text, created_at timestamptz)
@@ -135,7 +145,9 @@ BEGIN
     BEGIN
         FOR i IN SELECT u.ordinality FROM unnest(p_options) WITH ORDINALITY u
                   ORDER BY CASE WHEN u.unique_opts ? 'debounce' THEN u.unique_opts ->> 'key' END
-                           COLLATE "C" NULLS FIRST, u.ordinality LOOP
+                           COLLATE "C" NULLS FIRST,
+                           CASE WHEN u.unique_opts ? 'debounce'
+                                THEN nullif(awa.scope_of(u.metadata), '{}') END, u.ordinality LOOP
             SELECT * INTO added FROM awa.enqueue_one(p_args[i], p_options[i]);
             ords := ords || i;
             ids := ids || added.job_id;

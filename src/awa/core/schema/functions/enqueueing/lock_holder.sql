@@ -1,5 +1,5 @@
--- Functions that find and lock the job which a duplicate replaces, or a program cancels. They run in
--- the application's transaction, so they lock only that job's partition: see
+-- Functions that find and lock the job which a duplicate replaces or joins, or a program cancels.
+-- They run in the application's transaction, so they lock only that job's partition: see
 -- docs/internals/storage.md#partition-locks.
 
 -- As awa.lock_waiting_by_id, for one job. Returns no row if it is locked or doesn't wait.
@@ -85,4 +85,113 @@ BEGIN
     RAISE EXCEPTION 'release the locks' USING ERRCODE = 'AW003';
 EXCEPTION WHEN SQLSTATE 'AW003' THEN
     RETURN;
+END $$;
+
+-- Keeps the jobs that stand for ignored calls from starting until this transaction ends, so that
+-- they see its changes. Returns false if one has lost its key, which the caller must then take.
+-- index: deferred_jobs and unique_keys primary keys; the indexes of the functions that it calls
+-- bound: the given jobs, 25 times; it tries again while a claim or a change has locked a job
+-- params: the holders and their keys
+-- The locks are shared, and nothing here waits for one. So the transactions of an application
+-- neither wait for each other nor deadlock.
+CREATE OR REPLACE FUNCTION awa.keep_waiting(p_jobs bigint[], p_keys bytea[]) RETURNS boolean
+LANGUAGE plpgsql VOLATILE STRICT
+SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off AS $$
+DECLARE
+    rest bigint[] := p_jobs;
+    places record;
+    locked bigint[];  -- positions
+BEGIN
+    FOR round IN 1 .. 25 LOOP
+        rest := ARRAY(SELECT unnest(rest) EXCEPT
+                      SELECT k.job_id FROM (SELECT d.job_id FROM awa.deferred_jobs d
+                                             WHERE d.job_id = ANY (rest) AND awa.can_be_kept(d)
+                                               FOR KEY SHARE SKIP LOCKED) k);
+        EXIT WHEN rest = '{}';
+        places := awa.places_to_keep(rest);
+        IF places.seqs <> '{}' THEN
+            PERFORM awa.pause_point('ignored.before_lock');
+            locked := ARRAY(
+                SELECT unnest(awa.share_positions(array_agg(u.lane), array_agg(u.seq), u.slot))
+                  FROM unnest(places.lanes, places.seqs, places.slots) u(lane, seq, slot)
+                 GROUP BY u.slot);
+            -- Again, because a claim or a move may have committed just before the locks.
+            places := awa.places_to_keep(rest);
+        END IF;
+        EXIT WHEN NOT places.has_deferred
+              AND NOT EXISTS (SELECT unnest(places.seqs) EXCEPT SELECT unnest(locked));
+        PERFORM pg_sleep(0.01);
+    END LOOP;
+    RETURN NOT EXISTS (SELECT FROM unnest(p_jobs, p_keys) u(job_id, key)
+                        WHERE u.job_id IS DISTINCT FROM (SELECT k.job_id FROM awa.unique_keys k
+                                                          WHERE k.key = u.key));
+END $$;
+
+-- Returns whether a job has been due for so long that, once it has been passed over, further calls
+-- don't keep it waiting. Otherwise, overlapping transactions would never let it start.
+CREATE OR REPLACE FUNCTION awa.is_overdue(p_run_at timestamptz, p_created_at timestamptz)
+RETURNS boolean
+LANGUAGE sql VOLATILE
+    RETURN greatest(p_run_at, p_created_at) < clock_timestamp() - interval '5 s';
+
+-- Returns whether an ignored call keeps this deferred job waiting.
+-- index: concurrency_admissions primary key
+CREATE OR REPLACE FUNCTION awa.can_be_kept(d awa.deferred_jobs) RETURNS boolean
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    IF d.state = 'waiting_external' THEN RETURN false; END IF;
+    IF NOT awa.is_overdue(d.run_at, d.created_at) THEN RETURN true; END IF;
+    -- A job that waits for a rule, or behind an older job of its key, hasn't been passed over.
+    RETURN d.state = 'available' AND (d.concurrency_key IS NULL OR EXISTS (
+        SELECT FROM awa.concurrency_admissions a
+         WHERE a.key = d.concurrency_key AND a.job_id < d.job_id));
+END $$;
+
+-- Returns the positions of the jobs in lanes that an ignored call keeps waiting, and whether it has
+-- to keep a deferred job. Keeps no lock.
+-- index: deferred_jobs primary key, ready_entries (job_id); the indexes of awa.still_waiting
+-- bound: the given jobs
+CREATE OR REPLACE FUNCTION awa.places_to_keep(
+    p_jobs bigint[], OUT lanes int[], OUT seqs bigint[], OUT slots smallint[],
+    OUT has_deferred boolean)
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_bitmapscan = off AS $$
+BEGIN
+    PERFORM awa.begin_ring_read();
+    SELECT waiting.lanes, waiting.seqs, waiting.slots,
+           EXISTS (SELECT FROM awa.deferred_jobs d
+                    WHERE d.job_id = ANY (p_jobs) AND awa.can_be_kept(d))
+      INTO lanes, seqs, slots, has_deferred
+      FROM (SELECT array_agg(r.job_id), array_agg(r.lane_id), array_agg(r.lane_seq),
+                   array_agg(r.slot), array_agg(r.txid)
+              FROM unnest(p_jobs) given(id)
+             CROSS JOIN LATERAL (SELECT * FROM awa.ready_entries e WHERE e.job_id = given.id
+                                  ORDER BY e.lane_seq DESC LIMIT 1) r
+             -- Claims have passed over a job below the cursor. A storage without cursors can only
+             -- tell that a job is the next one.
+             WHERE NOT (awa.is_overdue(r.run_at, r.created_at) AND (
+                   SELECT r.lane_seq < h.cursor OR h.cursor = 0 AND r.lane_seq = h.first_waiting
+                                                   AND awa.is_served(h.queue, r.kind)
+                     FROM awa.lane_heads h WHERE h.lane_id = r.lane_id))
+           ) newest(ids, lane_ids, lane_seqs, ring_slots, txids),
+           awa.still_waiting(newest.ids, newest.lane_ids, newest.lane_seqs, newest.ring_slots,
+                             newest.txids) waiting;
+    RAISE EXCEPTION 'release the locks' USING ERRCODE = 'AW003';
+EXCEPTION WHEN SQLSTATE 'AW003' THEN
+    RETURN;
+END $$;
+
+-- Takes a shared lock on the rows at these positions of one slot, without waiting. Returns the
+-- positions that it has locked.
+-- index: as awa.lock_position
+CREATE OR REPLACE FUNCTION awa.share_positions(p_lanes int[], p_seqs bigint[], p_slot smallint)
+    RETURNS bigint[]
+LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_custom_plan AS $$
+BEGIN
+    RETURN ARRAY(SELECT locked.lane_seq FROM unnest(p_lanes, p_seqs) u(lane, seq)
+                  CROSS JOIN LATERAL (
+                        SELECT r.lane_seq FROM awa.lane_candidates r
+                         WHERE r.slot = p_slot AND r.lane_id = u.lane
+                           AND r.lane_seq BETWEEN u.seq AND u.seq
+                         ORDER BY r.lane_seq FOR KEY SHARE SKIP LOCKED) locked);
 END $$;

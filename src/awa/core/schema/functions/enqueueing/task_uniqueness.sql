@@ -65,16 +65,74 @@ BEGIN
     RETURN recipes || awa.unique_recipe(p_kind, complete::json, p_opts, p_at);
 END $$;
 
--- Returns the encoded uniqueness options of a new job. While an equal call holds a key without the
--- defaults, the new job gets the same value, and is therefore its duplicate.
--- index: unique_keys primary key, and the index of awa.possible_recipes
--- params: as awa.unique_recipe, and the job's queue
-CREATE OR REPLACE FUNCTION awa.new_recipe(p_kind text, p_args json, p_opts jsonb, p_at timestamptz,
-                                          p_queue text) RETURNS bytea
+-- Returns the metadata of the job that holds a unique key, or null. Keeps no lock on a partition.
+-- index: unique_keys, deferred_jobs and finished_jobs primary keys; ready_entries (job_id)
+CREATE OR REPLACE FUNCTION awa.holder_metadata(p_key bytea, OUT metadata jsonb)
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
-    recipes constant bytea[] := awa.possible_recipes(p_kind, p_args, p_opts, p_at);
+    holder constant bigint := (SELECT k.job_id FROM awa.unique_keys k WHERE k.key = p_key);
 BEGIN
+    IF holder IS NULL THEN RETURN; END IF;
+    BEGIN
+        PERFORM awa.begin_ring_read();
+        metadata := coalesce((SELECT d.metadata FROM awa.deferred_jobs d WHERE d.job_id = holder),
+                             (SELECT f.metadata FROM awa.finished_jobs f WHERE f.job_id = holder),
+                             (SELECT r.metadata FROM awa.ready_entries r WHERE r.job_id = holder
+                               ORDER BY r.lane_seq DESC LIMIT 1), '{}');
+        RAISE EXCEPTION 'release the locks' USING ERRCODE = 'AW003';
+    EXCEPTION WHEN SQLSTATE 'AW003' THEN
+        RETURN;
+    END;
+END $$;
+
+-- Returns the encoded uniqueness options that an equal call in the same scope can have got. The
+-- last are those of a new job.
+-- index: the indexes of awa.holder_metadata
+-- params: the result of awa.possible_recipes; the job's queue and metadata
+-- A job that was stored before the scope was declared has a key without one. That key counts if the
+-- job's context agrees. A job that is nobody's work also gets such a key, so that it merges with
+-- those of producers without a context, unless somebody's older job holds it.
+CREATE OR REPLACE FUNCTION awa.recipes_in_scope(p_recipes bytea[], p_queue text, p_metadata jsonb)
+RETURNS bytea[]
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    keys constant jsonb := p_metadata -> '_awa_scope';
+    scope constant jsonb := awa.scope_of(p_metadata);
+    digest constant bytea := substr(sha256(convert_to(scope::text, 'UTF8')), 1, 16);
+    recipe bytea;
+    holder jsonb;
+    agreeing bytea[] := '{}';
+    scoped bytea[] := '{}';
+    is_shared boolean := scope = '{}';
+BEGIN
+    IF scope IS NULL OR keys = '[]' THEN RETURN p_recipes; END IF;
+    FOREACH recipe IN ARRAY p_recipes LOOP
+        scoped := scoped || awa.scoped_recipe(recipe, digest);
+        holder := awa.holder_metadata(awa.held_key(recipe, p_queue));
+        CONTINUE WHEN holder IS NULL;
+        IF awa.context_values(holder, keys) = scope THEN
+            agreeing := agreeing || recipe;
+        ELSE
+            is_shared := false;
+        END IF;
+    END LOOP;
+    RETURN CASE WHEN is_shared THEN scoped || p_recipes ELSE agreeing || scoped END;
+END $$;
+
+-- Returns the encoded uniqueness options of a new job. While an equal call holds a key without the
+-- defaults or the scope, the new job gets the same value, and is therefore its duplicate.
+-- index: unique_keys primary key; the indexes of awa.possible_recipes and awa.recipes_in_scope
+-- params: as awa.unique_recipe, and the job's queue and metadata
+CREATE OR REPLACE FUNCTION awa.new_recipe(p_kind text, p_args json, p_opts jsonb, p_at timestamptz,
+                                          p_queue text, p_metadata jsonb DEFAULT NULL) RETURNS bytea
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
+DECLARE
+    recipes bytea[] := awa.possible_recipes(p_kind, p_args, p_opts, p_at);
+BEGIN
+    -- An exported key has its scope already.
+    IF p_metadata ? '_awa_scope' AND starts_with(p_opts ->> 'key', '_awa_stored:') IS NOT TRUE THEN
+        recipes := awa.recipes_in_scope(recipes, p_queue, p_metadata);
+    END IF;
     FOR n IN 1 .. cardinality(recipes) - 1 LOOP
         IF EXISTS (SELECT FROM awa.unique_keys k
                     WHERE k.key = awa.held_key(recipes[n], p_queue)) THEN

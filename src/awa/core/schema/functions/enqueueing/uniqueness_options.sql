@@ -1,8 +1,8 @@
 -- Functions for the uniqueness options of jobs (`recipe` in the names of functions and parameters).
 -- They are encoded in a job's column unique_key: one byte with a bit for each state in which the
--- job holds its key, one byte of flags, a digest of 32 bytes and, with by_period, the end of the
--- period. The key is computed from this value and the job's queue, so moving a job changes only its
--- row.
+-- job holds its key, one byte of flags, a digest of 32 bytes, with by_period the end of the period
+-- (8 bytes), and with a scope its digest (16 bytes). The key is computed from this value and the
+-- job's queue, so moving a job changes only its row.
 
 -- Returns the bit of a state, or 0 for anything that isn't a job state.
 CREATE OR REPLACE FUNCTION awa.state_bit(p_state text) RETURNS int
@@ -37,8 +37,8 @@ LANGUAGE sql IMMUTABLE
 -- Returns the end of the period that a job is unique in. Null without by_period.
 CREATE OR REPLACE FUNCTION awa.period_end(p_recipe bytea) RETURNS timestamptz
 LANGUAGE sql IMMUTABLE
-    RETURN CASE WHEN length(p_recipe) = 42 THEN
-        to_timestamp(('x' || encode(substr(p_recipe, 35), 'hex'))::bit(64)::bigint) END;
+    RETURN CASE WHEN length(p_recipe) IN (42, 58) THEN
+        to_timestamp(('x' || encode(substr(p_recipe, 35, 8), 'hex'))::bit(64)::bigint) END;
 
 -- Returns the values that the context in a job's metadata has for these keys, without nulls.
 -- params: the metadata; a JSON array of keys
@@ -62,6 +62,24 @@ LANGUAGE sql IMMUTABLE
     RETURN CASE WHEN jsonb_typeof(p_metadata -> '_awa_scope') = 'array'
                 THEN awa.context_values(p_metadata, p_metadata -> '_awa_scope') END;
 
+-- Returns the digest of the scope in which a job is unique. It is empty if there is none.
+CREATE OR REPLACE FUNCTION awa.scope_digest(p_recipe bytea) RETURNS bytea
+LANGUAGE sql IMMUTABLE
+    RETURN substr(p_recipe, CASE WHEN length(p_recipe) IN (42, 58) THEN 43 ELSE 35 END);
+
+-- Confines the result of awa.unique_recipe to the scope with this digest.
+CREATE OR REPLACE FUNCTION awa.scoped_recipe(p_recipe bytea, p_digest bytea) RETURNS bytea
+LANGUAGE sql IMMUTABLE
+    RETURN CASE WHEN p_digest = '' THEN p_recipe
+                ELSE overlay(p_recipe PLACING sha256(substr(p_recipe, 3, 32) || p_digest) FROM 3)
+                     || p_digest END;
+
+-- Returns the end of a debounced job's concurrency key, so that scopes don't wait for each other.
+CREATE OR REPLACE FUNCTION awa.scope_suffix(p_recipe bytea) RETURNS text
+LANGUAGE sql IMMUTABLE
+    RETURN coalesce(
+        '@scope-' || nullif(encode(substr(awa.scope_digest(p_recipe), 1, 8), 'hex'), ''), '');
+
 -- Encodes the uniqueness options of a job (see awa.check_unique_opts).
 -- params: kind, args, options, the time that decides the period (run_at of a new job, or now)
 -- Arguments are compared as jsonb prints them: the order of fields doesn't matter, but 1 and 1.0
@@ -83,7 +101,7 @@ DECLARE
     mask int;
     flags int;
 BEGIN
-    IF p_opts ->> 'key' ~ '^_awa_stored:([0-9a-f]{68}|[0-9a-f]{84})$' THEN
+    IF p_opts ->> 'key' ~ '^_awa_stored:[0-9a-f]{68}([0-9a-f]{16}){0,3}$' THEN
         RETURN decode(split_part(p_opts ->> 'key', ':', 2), 'hex');
     END IF;
     SELECT sum(DISTINCT awa.state_bit(s)) INTO mask FROM jsonb_array_elements_text(states) s;
