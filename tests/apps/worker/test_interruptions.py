@@ -100,7 +100,7 @@ async def selected(client, search):
 
 
 async def test_interruptions_are_counted_logged_and_found(client, conn, export, seen, caplog):
-    job = await export.options(max_attempts=1).enqueue(hangs=2)
+    job = await export.options(max_attempts=2).enqueue(hangs=2)
     behind = await export.enqueue()
     await deploy(client, seen)
     await deploy(client, seen)
@@ -440,3 +440,62 @@ async def test_doctor_suggests_a_timeout_for_a_job_that_has_gone_last(
     assert len(await findings(conn)) == 1
     await client.cancel(job)
     assert await findings(conn) == []
+
+
+class TestJobWithOneAttempt:
+    @pytest.mark.shipped_limits
+    @pytest.mark.parametrize("is_async", [True, False])
+    async def test_fails_and_runs_its_follow_up(self, client, seen, is_async):
+        may_end = threading.Event()
+
+        async def on_loop() -> None:
+            seen.append(0)
+            await asyncio.Event().wait()
+
+        def in_thread() -> None:
+            seen.append(0)
+            may_end.wait(60)
+
+        @client.task(queue="alerts")
+        async def alert() -> None: ...
+
+        handler = on_loop if is_async else in_thread
+        pay = client.task(handler, max_attempts=1, on_failed=lambda job: alert.draft())
+        job = await pay.enqueue()
+        waiting = await pay.enqueue()
+
+        await deploy(client, seen)
+        may_end.set()
+
+        job = await client.get_job(job.id)
+        assert (job.state, job.errors[-1]["kind"], job.interruptions) == (
+            "failed",
+            "Interrupted",
+            1,
+        )
+        assert (await client.get_job(waiting.id)).state == "available"
+        assert len(await client.list_jobs(queue="alerts")) == 1
+
+    async def test_continues_from_a_checkpoint(self, client, seen, load):
+        job = await load.options(max_attempts=1).enqueue([5])
+        await deploy(client, seen)
+        assert (await ended(client, job)).state == "completed"
+
+    async def test_continues_after_a_snooze(self, client, seen, load):
+        job = await load.options(max_attempts=1).enqueue([None], snoozes=True)
+        await deploy(client, seen, snoozes=True)
+        assert (await ended(client, job)).state == "completed"
+
+    async def test_continues_if_it_is_a_workflow(self, client, seen):
+        async def hang_once() -> None:
+            seen.append(0)
+            if len(seen) == 1:
+                await asyncio.Event().wait()
+
+        @client.workflow(max_attempts=1)
+        async def order() -> None:
+            await awa.step(hang_once)
+
+        job = await order.enqueue()
+        await deploy(client, seen)
+        assert (await ended(client, job)).state == "completed"

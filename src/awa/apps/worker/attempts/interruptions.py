@@ -1,7 +1,8 @@
 """Record that a shutdown has stopped an attempt halfway, so that its job can be found and resumed.
 
 A handler that outlasts the shutdown timeout is *interrupted*. One that stops by itself at a
-checkpoint, or between the steps of a workflow, isn't. Both jobs start again in the same way.
+checkpoint, or between the steps of a workflow, isn't. Both jobs start again in the same way, unless
+the interrupted one must not start twice.
 """
 
 from __future__ import annotations
@@ -39,6 +40,15 @@ def cut_off(running: Iterable[Attempt], waiting: Container[Attempt]) -> list[Att
     for attempt in begun:
         attempt.ledger.cut_off_s[attempt] = monotonic()
     return begun
+
+
+def must_not_restart(attempt: Attempt) -> bool:
+    """Return whether the shutdown has cut off a job that has one attempt, and would start over."""
+    if attempt.row.max_attempts > 1 or attempt not in attempt.ledger.cut_off_s:
+        return False
+    task = attempt.tasks.get(attempt.row.kind)
+    is_workflow = task is not None and task.is_workflow
+    return not (is_workflow or _is_of_celery(attempt) or _continues(attempt))
 
 
 def shutdown_notes(attempt: Attempt, outcome: AttemptOutcome) -> dict[str, Any]:
@@ -96,15 +106,20 @@ def _goes_first(attempt: Attempt) -> bool:
 
 def _continues(attempt: Attempt) -> bool:
     """Return whether the job goes on where it has stopped. A Celery task always starts over."""
-    match attempt.metadata():
+    metadata = attempt.metadata()
+    return (CHECKPOINT_KEY in metadata or AWAITS_KEY in metadata) and not _is_of_celery(attempt)
+
+
+def _is_of_celery(attempt: Attempt) -> bool:
+    match attempt.row.metadata:
         case {"celery": {"_call": _}}:
+            return True
+        case _:
             return False
-        case metadata:
-            return CHECKPOINT_KEY in metadata or AWAITS_KEY in metadata
 
 
 def _is_interrupted(attempt: Attempt, outcome: AttemptOutcome) -> bool:
-    # A Celery task without acks_late fails instead of starting again.
+    # A job with one attempt and a Celery task without acks_late fail instead of starting again.
     return attempt in attempt.ledger.cut_off_s and outcome in {"returned", "failed"}
 
 

@@ -22,7 +22,12 @@ from time import monotonic
 from typing import Final, NamedTuple
 
 from awa.apps.worker.attempts.attempt import WorkerLedger
-from awa.apps.worker.attempts.interruptions import cut_off, log_interruption, returned
+from awa.apps.worker.attempts.interruptions import (
+    cut_off,
+    log_interruption,
+    must_not_restart,
+    returned,
+)
 from awa.apps.worker.attempts.stacks import line_of_thread
 from awa.apps.worker.attempts.starts import uptime_s
 from awa.apps.worker.context import WorkerContext
@@ -122,8 +127,9 @@ class Watchdog:
             return 0
         ledger = self._worker.ledger
         for attempt in cut_off(self._worker.running(), self._worker.processes.waiting):
-            log_interruption(attempt, "returned")
-        endings = [returned(attempt) for attempt in ledger]
+            log_interruption(attempt, "failed" if must_not_restart(attempt) else "returned")
+        # The leader fails the other jobs as after a crash, which also calls their `on_failed`.
+        endings = [returned(attempt) for attempt in ledger if not must_not_restart(attempt)]
         async with self._worker.reserved.from_thread() as conn:
             return len(await finish(conn, ledger.runtime_id, endings))
 

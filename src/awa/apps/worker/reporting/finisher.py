@@ -22,7 +22,7 @@ from uuid import UUID
 
 from awa.apps.worker.attempts.attempt import Attempt, StopReason, WorkerLedger
 from awa.apps.worker.attempts.follow_ups import insert_follow_ups
-from awa.apps.worker.attempts.interruptions import log_interruption
+from awa.apps.worker.attempts.interruptions import log_interruption, must_not_restart
 from awa.apps.worker.attempts.results import RETURNED, AttemptResult, Writes
 from awa.apps.worker.reporting.endings import (
     UNSTORABLE,
@@ -37,6 +37,7 @@ from awa.apps.worker.reporting.endings import (
     without_followers,
 )
 from awa.apps.worker.reporting.failures import FailureLog
+from awa.apps.worker.running.execution import past_shutdown
 from awa.apps.worker.running.hooks import Hooks
 from awa.apps.worker.running.workflows import advance_after, is_in_workflow, release_workflows
 from awa.apps.worker.support.pacing import Retry
@@ -105,6 +106,8 @@ class Finisher:
         """Add an ended attempt. If it is added twice, the first outcome counts."""
         if attempt.why is not None:
             self._note_stopped(attempt)
+            if ending is RETURNED and not attempt.ended and must_not_restart(attempt):
+                ending = past_shutdown(attempt)
         if not attempt.end(ending, busy_s):
             return
         if attempt.ledger.stopping:

@@ -19,6 +19,7 @@ from awa.apps.worker.attempts.attempt import Attempt, StopReason
 from awa.apps.worker.attempts.crash_records import stop_culprit
 from awa.apps.worker.attempts.expiry import Expired, refuse_expired
 from awa.apps.worker.attempts.follow_ups import follow_ups_from
+from awa.apps.worker.attempts.interruptions import must_not_restart
 from awa.apps.worker.attempts.results import COMPLETED, RETURNED, AttemptResult, Writes
 from awa.apps.worker.attempts.secrets import without_secrets
 from awa.apps.worker.attempts.stacks import line_of_handler
@@ -61,6 +62,10 @@ _NO_ATTEMPT_LEFT: Final[AttemptError] = {
     "error": "the handler returned RetryAfter in the last attempt",
     "kind": "RetryAfter",
 }
+_INTERRUPTED: Final = (
+    "still running at the end of its worker's shutdown timeout; with max_attempts=1 it doesn't "
+    "start again, so check what it has done before you retry it"
+)
 
 log = Log("awa.worker")
 
@@ -126,7 +131,9 @@ def _outcome(
             return return_job(attempt.row, result)
     elif attempt.saw_stop and attempt.why is StopReason.SHUTDOWN and not task.is_async:
         # The handler may have returned early, because `job.is_cancelled()` was true.
-        return RETURNED
+        snoozes = isinstance(decision_in(result) or result, Snooze)
+        if not (snoozes and must_not_restart(attempt)):
+            return RETURNED
     return _ended(attempt, task, job, result)
 
 
@@ -306,8 +313,21 @@ def _stopped(attempt: Attempt, cancelled: asyncio.CancelledError) -> AttemptResu
 def past_deadline(attempt: Attempt, tasks: Tasks) -> AttemptResult:
     """Return how an attempt ends at its deadline, while its handler may still run."""
     attempt.start(tasks)
+    return _given_up(attempt, _deadline_exceeded(attempt))
+
+
+def past_shutdown(attempt: Attempt) -> AttemptResult:
+    """Return how an interrupted job ends that must not start twice. Its handler may still run."""
+    error = AttemptError(error=_INTERRUPTED, kind="Interrupted")
+    if attempt.executor is not None or attempt.calling_thread() is not None:
+        error["still_running"] = True
+    return _given_up(attempt, AttemptResult("failed", error=error))
+
+
+def _given_up(attempt: Attempt, ending: AttemptResult) -> AttemptResult:
+    """Add the backoff or the follow-ups to an end that the handler hasn't chosen."""
+    tasks = attempt.tasks
     attempt.set_followers(None)
-    ending = _deadline_exceeded(attempt)
     try:
         with only_exceptions():
             task = tasks.get(attempt.row.kind) or tasks.need(attempt.row.kind)
