@@ -1,79 +1,72 @@
-"""The worker warns once if jobs share an application context of Flask."""
+"""Jobs don't share an application context of Flask that was pushed before the worker started."""
 
-from contextlib import nullcontext
-from threading import Event
+import threading
 
 import pytest
-from flask import Flask
+from flask import Flask, g
 
-import awa
-from awa.apps.worker.running import flask_contexts
 from awa.testing import eager
 
-app = Flask(__name__)
+
+def in_thread() -> int:
+    g.jobs = g.get("jobs", 0) + 1
+    return g.jobs
 
 
-@pytest.fixture(autouse=True)
-def _not_warned(monkeypatch):
-    monkeypatch.setattr(flask_contexts, "_warned", Event())
+async def on_loop() -> int:
+    return in_thread()
 
 
-def in_thread() -> None:
-    pass
+async def of_tenant(job, call_next):
+    g.tenant = "acme"
+    return await call_next(job)
 
 
-async def on_loop() -> None:
-    pass
+@pytest.fixture
+def app():
+    return Flask(__name__)
 
 
-async def with_own_context() -> None:
-    with app.app_context():
-        pass
+@pytest.fixture
+def run_twice(client, app):
+    async def run(handler):
+        task = client.task(handler)
+        jobs = [await task.enqueue(), await task.enqueue()]
+        with app.app_context():
+            await client.start([("default", 2)], roles=["worker"])
+            return [await client.result(job, 60) for job in jobs]
+
+    return run
 
 
-async def without_steps() -> None:
-    pass
-
-
-def in_app_context(job, call_next):
-    with app.app_context():
-        return call_next(job)
-
-
-def unrelated(job: awa.Job, call_next):
-    return call_next(job)
-
-
-@pytest.mark.parametrize(
-    ("is_pushed", "handler", "middleware", "warnings"),
-    [
-        (True, in_thread, None, 1),
-        (True, in_thread, unrelated, 1),
-        (True, on_loop, in_app_context, 1),
-        (True, without_steps, None, 1),
-        (True, in_thread, in_app_context, 0),
-        (True, without_steps, in_app_context, 0),
-        (True, with_own_context, None, 0),
-        (False, in_thread, None, 0),
-    ],
-)
-async def test_only_a_shared_context_causes_a_warning(
-    client, caplog, *, is_pushed, handler, middleware, warnings
-):
+@pytest.mark.parametrize("handler", [in_thread, on_loop])
+@pytest.mark.parametrize("middleware", [None, of_tenant])
+async def test_each_job_has_its_own_context(client, run_twice, handler, middleware):
     if middleware:
         client.middleware(middleware)
-    task = client.workflow(handler) if handler is without_steps else client.task(handler)
-    jobs = [await task.enqueue(), await task.enqueue()]
-    with app.app_context() if is_pushed else nullcontext():
-        await client.start([("default", 2)], roles=["worker"])
-        for job in jobs:
-            await client.result(job, 60)
-    assert caplog.text.count("in_app_context") == warnings
-    assert not flask_contexts._sharing
+    assert await run_twice(handler) == [1, 1]
 
 
-async def test_eager_job_may_use_the_context_of_its_test(client, caplog):
+async def test_thread_sees_what_async_middleware_has_set(client, run_twice):
+    def tenant() -> str:
+        return g.tenant
+
+    client.middleware(of_tenant)
+    assert await run_twice(tenant) == ["acme", "acme"]
+
+
+async def test_context_ends_in_the_thread_of_its_handler(app, run_twice):
+    ended_in = []
+    app.teardown_appcontext(lambda _: ended_in.append(threading.get_ident()))
+
+    def thread() -> int:
+        return threading.get_ident()
+
+    assert sorted(await run_twice(thread)) == sorted(ended_in[:2])
+
+
+async def test_eager_job_uses_the_context_of_its_test(client, app):
     task = client.task(in_thread)
     with app.app_context(), eager(client):
-        assert (await task.enqueue()).state == "completed"
-    assert "in_app_context" not in caplog.text
+        await task.enqueue()
+        assert g.jobs == 1

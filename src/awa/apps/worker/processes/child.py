@@ -28,8 +28,10 @@ from awa.apps.worker.processes.channel import (
     Parent,
 )
 from awa.apps.worker.processes.replies import Reply, pack_error, unpack
+from awa.apps.worker.running.flask_contexts import own_flask_context
 from awa.apps.worker.running.lifespans import in_this_thread
 from awa.apps.worker.running.sqlalchemy_cursors import ENGINE_MODULE, watch_engines
+from awa.apps.worker.running.sqlalchemy_sessions import ORM_MODULE, ThreadSessions, watch_sessions
 from awa.apps.worker.support import workflow_parts
 from awa.apps.worker.support.exceptions import is_port_taken
 from awa.apps.worker.support.frameworks import prepare_frameworks
@@ -179,7 +181,12 @@ def _run(
     prepare_frameworks()
     if ENGINE_MODULE in sys.modules:
         watch_engines()
+    if ORM_MODULE in sys.modules:
+        watch_sessions()
     with application_code(), ExitStack() as stack:
+        if job.kind != "celery":  # its tasks share the state of their process, as in Celery
+            stack.enter_context(ThreadSessions(None))
+            stack.enter_context(own_flask_context())
         for context in contexts:
             stack.enter_context(context(job))
         value = handler(job)

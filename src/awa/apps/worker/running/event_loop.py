@@ -11,6 +11,7 @@ from threading import get_ident
 from typing import Any, Final, TypeVar
 
 from awa.apps.worker.running.job import RunningJob
+from awa.apps.worker.running.sqlalchemy_sessions import ThreadSessions
 from awa.apps.worker.running.thread_calls import ThreadCall
 from awa.apps.worker.support.threads import Threads
 from awa.apps.worker.support.workflow_parts import watched
@@ -120,7 +121,8 @@ def _call_for_attempt(call: ThreadCall) -> Any:
     calls = attempt.ledger.thread_calls
     calls[get_ident()] = attempt
     try:
-        return call.run()
+        with ThreadSessions(attempt, may_continue=True):
+            return call.run()
     except BaseException:
         attempt.note_sync_code()
         raise

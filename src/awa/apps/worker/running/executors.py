@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from contextlib import nullcontext
 from functools import partial
 from threading import get_ident
 from typing import Any, cast
@@ -20,8 +21,14 @@ from awa.apps.worker.attempts.stacks import (
     stack_of_thread,
 )
 from awa.apps.worker.attempts.starts import uptime_s
-from awa.apps.worker.running.flask_contexts import FLASK_MODULE, call_watched, needs_watching
+from awa.apps.worker.running.flask_contexts import FLASK_MODULE, own_flask_context
 from awa.apps.worker.running.sqlalchemy_cursors import ENGINE_MODULE, watch_engines
+from awa.apps.worker.running.sqlalchemy_sessions import (
+    ORM_MODULE,
+    ThreadSessions,
+    end_sessions_of,
+    watch_sessions,
+)
 from awa.apps.worker.running.timeouts import TimeLimit, with_timeout
 from awa.apps.worker.support.frameworks import prepare_frameworks
 from awa.apps.worker.support.threads import Threads
@@ -50,33 +57,33 @@ def call_handler(
         attempt.note_sync_code()
     if ENGINE_MODULE in sys.modules:
         watch_engines()
+    if ORM_MODULE in sys.modules:
+        watch_sessions()
     prepare_frameworks()
-    if FLASK_MODULE in sys.modules and needs_watching():
-        call = partial(_call_in_scopes, attempt, task, executor, job)
-        return call_watched(job, call, partial(_may_push_elsewhere, attempt, task))
-    if framework_scopes or (attempt.tasks.middleware and isinstance(executor, InThread)):
-        return _call_in_scopes(attempt, task, executor, job)
+    if _has_frameworks() or (attempt.tasks.middleware and isinstance(executor, InThread)):
+        return _call_in_scopes(attempt, task, executor, job, on_loop.runner)
     if attempt.tasks.middleware or attempt.why is not None:
         return _call_next(attempt, task, executor, attempt.tasks.middleware, job)
     return executor.run(attempt, task, job)
 
 
-def _may_push_elsewhere(attempt: Attempt, task: Task[Any]) -> bool:
-    """Return whether a job may get its own Flask context in another process or attempt."""
-    if task.is_workflow or task.origin is not None:
-        return bool(attempt.tasks.sync_middleware)
-    return isinstance(attempt.executor, InPool)  # Celery's prefork pool, which behaves as in Celery
+def _has_frameworks() -> bool:
+    return bool(framework_scopes) or ORM_MODULE in sys.modules or FLASK_MODULE in sys.modules
 
 
 async def _call_in_scopes(
-    attempt: Attempt, task: Task[Any], executor: Executor, job: Job[Any]
+    attempt: Attempt, task: Task[Any], executor: Executor, job: Job[Any], runner: asyncio.Task[Any]
 ) -> object:
+    middleware = attempt.tasks.middleware
+    # A context is best pushed and popped where its connections are used.
+    begins_here = middleware or type(executor) is OnLoop
     try:
-        with application_code():
-            return await _call_next(attempt, task, executor, attempt.tasks.middleware, job)
+        with application_code(), own_flask_context() if begins_here else nullcontext():
+            return await _call_next(attempt, task, executor, middleware, job)
     finally:
         if isinstance(executor, InThread):
             executor.free_error(attempt)
+        await end_sessions_of(runner, attempt)
 
 
 def _call_next(
@@ -171,12 +178,14 @@ class InThread(Executor):
         tasks = attempt.tasks
         if tasks.middleware:  # nothing else runs on the event loop before the handler
             prepare_thread()
-        if tasks.sync_middleware:
+        if not (tasks.sync_middleware or _has_frameworks()):
+            return handler(job)
+        # Only this thread can end what the handler leaves open in it.
+        with (
+            ThreadSessions(attempt, may_continue=bool(tasks.middleware)),
+            nullcontext() if tasks.middleware else own_flask_context(),
+        ):
             return tasks.call_sync(handler, job)
-        if framework_scopes:  # only this thread can end what the handler leaves open in it
-            with application_code():
-                return handler(job)
-        return handler(job)
 
 
 class InPool(OnLoop):
