@@ -4,7 +4,6 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from awa.core.checks import check_queue
-from awa.core.command import Command
 from awa.core.errors import invalid_field
 
 # The label of the slots that the other queues share, in metrics, the log and lists of workers.
@@ -43,23 +42,3 @@ def check_exceptions(patterns: object, field: str) -> tuple[str, ...]:
             field, f"at most {EXCEPTIONS_MAX_COUNT:,} patterns, got {len(checked):,}"
         )
     return checked
-
-
-class ServedTwice(NamedTuple):
-    """The warning about a queue that is served both by name and with `--all-queues`."""
-
-    title: str
-    detail: str
-    next_step: str
-    command: str
-
-
-def served_twice_words(queue: str) -> ServedTwice:
-    """Return the warning for a queue, as the doctor and the worker's log show it."""
-    exception = Command(()).plus_option("--except-queue", queue).words[0]
-    return ServedTwice(
-        f"Queue {queue} has its own worker, and a worker with --all-queues also serves it",
-        "The slots and the rate of its own worker don't limit the second one.",
-        f"Add {exception} to --all-queues, or limit the queue for all workers together.",
-        str(Command.of("queue", "limit", "--max-running", "N").plus_name(queue)),
-    )

@@ -27,7 +27,6 @@ _SHARED_CAUSES: Final = (
     "jobs_keep_being_interrupted",
     "jobs_keep_failing",
     "many_failures",
-    "queue_served_twice",
     "unserved_queue",
     "unknown_kind",
 )

@@ -81,21 +81,6 @@ class TestWithWorker:
         assert "all others=7" in awa("worker", "list").out
         assert "except sms-*" in awa("worker", "list").out
 
-    def test_doctor_warns_about_a_queue_with_its_own_worker_until_it_has_a_limit(self, awa, rows):
-        rows(
-            """INSERT INTO awa.runtimes (id, host, pid, version, roles, queues, kinds)
-               VALUES (gen_random_uuid(), 'host', 2, '', '{worker}', '{"sms": 1}', '{own}')
-               RETURNING id"""
-        )
-
-        def warned():
-            findings = awa("--json", "doctor").document["findings"]
-            return [found["queues"] for found in findings if found["code"] == "queue_served_twice"]
-
-        assert warned() == [["sms"]]
-        assert awa("queue", "limit", "--max-running", "1", "sms").code == 0
-        assert warned() == []
-
     def test_excepted_queue_has_no_worker(self, awa, add, warnings, rows):
         rows("UPDATE awa.runtimes SET except_queues = '{sl*}' RETURNING 1")
         add("own", "mail")

@@ -179,13 +179,3 @@ async def test_exception_does_not_affect_a_named_queue(world):
     await add_worker(world.conn, named='{"sms": 1}', exceptions=["*"])
 
     assert await served(world.conn) == {"sms"}
-
-
-async def test_queue_is_served_twice_until_it_has_a_limit_or_an_exception(world):
-    conn = world.conn
-    await add_worker(conn, '{"sms": 1, "limited": 1, "excepted": 1, "both": 1}', slots=None)
-    await add_worker(conn, '{"theirs": 1}', kinds=["other", "common"], slots=None)
-    await add_worker(conn, '{"both": 1, "default": 1}', exceptions=["ex*"])
-    await world.limit("limited", max_running=1)
-
-    assert await rows(conn, "SELECT queue FROM awa.queues_served_twice()") == {("sms",)}

@@ -266,13 +266,3 @@ SELECT m.marked_by::text::bigint AS marked_by,
 -- Returns whether a transaction and all earlier ones have ended.
 -- params: txid
 SELECT pg_snapshot_xmin(pg_current_snapshot()) > %(txid)s::text::xid8 AS ended
-
-
--- name: served_twice
--- Returns the queues without a limit that are served both by name and with --all-queues.
--- index: the indexes of awa.queues_served_twice
--- bound: the bound of that function; max_rows come back
--- params: runtime (only the queues that it serves; null: all), max_rows
-SELECT twice.queue FROM awa.queues_served_twice() twice
- WHERE %(runtime)s::uuid IS NULL OR %(runtime)s::uuid = ANY (twice.named_by || twice.taken_by)
- ORDER BY twice.queue LIMIT %(max_rows)s

@@ -24,7 +24,6 @@ from awa.monitoring.diagnosing import (
     queue_findings,
     retry_findings,
     schedule_findings,
-    served_twice_findings,
     space_findings,
     stall_findings,
 )
@@ -133,7 +132,6 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
         "workflows": workflows.health_query(),
         "schedules": schedule_findings.query(),
         "unserved_schedules": schedule_findings.unserved_query(),
-        "served_twice": served_twice_findings.query(),
         "celery": Query("celery/notes", {}, list),
         "chords": Query("celery/blocked_chords", {}, list),
         "stranded": stranded.jobs_query(search=False),
@@ -170,7 +168,6 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
         *_blocked([row for row in responding if row["blocked_s"]]),
         *queue_findings.about_queues(facts, backlogs),
         *queue_findings.about_unknown_kinds(queue_findings.unknown_kinds(facts), facts["now"]),
-        *served_twice_findings.about_served_twice(facts["served_twice"]),
         *flood_findings.about_tags(facts["tags"], facts["rules"]),
         *about_operations(facts),
         *about_rules(facts["troubled_rules"]),

@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 import awa
-from awa.apps.worker.claiming import queue_loop, queue_search, served_twice
+from awa.apps.worker.claiming import queue_loop, queue_search
 from awa.core.errors import DatabaseError
 from tests.fixtures.waiting import eventually
 
@@ -460,55 +460,54 @@ async def test_star_names_a_queue_and_points_to_all_queues(client, jobs, caplog)
     assert "--all-queues" in caplog.text
 
 
-class TestQueueThatIsServedTwice:
-    @pytest.fixture
-    async def careful(self, database_url, monkeypatch):
-        monkeypatch.setattr(served_twice, "CHECK_INTERVAL_S", 0.01)
-        async with awa.AsyncClient(database_url) as careful:
+class TestQueueWithItsOwnWorker:
+    @pytest.fixture(autouse=True)
+    async def _dedicated_worker(self, conn):
+        await conn.execute(
+            """INSERT INTO awa.runtimes (id, host, pid, version, roles, queues, kinds) VALUES
+               (gen_random_uuid(), 'large', 1, '', '{worker}', '{"video": 1, "named": 1}', '{own}')"""
+        )
 
-            @careful.task(kind="own")
-            async def own() -> None: ...
+    async def end_it(self, conn, seconds_ago):
+        await conn.execute(
+            """UPDATE awa.runtimes SET state = 'stopped', settled = true,
+                      ended_at = now() - %s * interval '1 second' WHERE host = 'large'""",
+            (seconds_ago,),
+        )
 
-            yield careful
-            await careful.shutdown()
+    async def test_is_left_to_it_until_a_minute_after_its_end(self, client, conn, jobs, idle):
+        await jobs.add("video", 3)
+        await jobs.add("mail")
+        await client.start(all_queues=True, roles=["worker"])
+        await jobs.have_started(1)
+        await idle()
+        await self.end_it(conn, 0)
+        await idle()
+        assert jobs.started == ["mail"]
+        assert await jobs.rows("SELECT FROM awa.all_queues_workers('{video}')") == []
 
-    @pytest.fixture
-    def logged(self, caplog, statements):
-        async def lines():
-            await wait_for_calls(statements, "engine/served_twice", 5)
-            return [line for line in caplog.messages if "--except-queue" in line]
+        await self.end_it(conn, 61)
 
-        return lines
+        await jobs.have_started(4)
 
-    @pytest.mark.parametrize("starts_first", [True, False])
-    async def test_is_logged_once_by_a_worker(self, client, jobs, careful, logged, starts_first):
-        if starts_first:
-            await careful.start(["sms"])
-            await eventually(lambda: jobs.rows("SELECT FROM awa.runtimes"))
-        await client.start(["named"], all_queues=True)
-        if not starts_first:
-            await careful.start(["sms"])
+    async def test_is_served_if_this_worker_names_it_too(self, client, jobs):
+        await jobs.add("named")
 
-        lines = await logged()
+        await client.start(["named"], all_queues=True, roles=["worker"])
 
-        assert 1 <= len(lines) <= 2
-        assert all("--except-queue=sms" in line and "awa queue limit" in line for line in lines)
+        await jobs.have_started(1)
 
-    async def test_is_not_logged_with_a_remedy(self, client, jobs, careful, logged, world):
-        await world.limit("mail", max_running=1)
-        await careful.start(["sms", "mail"])
+    async def test_is_served_for_the_kinds_that_it_does_not_know(self, client, jobs):
+        @client.task(kind="thumbnail")
+        async def thumbnail() -> None: ...
 
-        await client.start(all_queues=True, except_queues=["sms"])
+        await jobs.add("video", 3)
+        job = await thumbnail.options(queue="video").enqueue()
 
-        assert await logged() == []
+        await client.start(["named"], all_queues=True, roles=["worker"])
 
-    async def test_many_are_summed_up(self, client, jobs, careful, caplog, statements):
-        await careful.start([f"tenant-{number}" for number in range(8)])
-        await eventually(lambda: "engine/served_twice" in dict(statements))
-
-        await client.start(all_queues=True)
-
-        await eventually(lambda: "3 more queues" in caplog.text)
+        await client.result(job, 60)
+        assert jobs.started == []
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,8 @@
 Producers notify only the workers that name a queue, so the search polls. One statement returns the
 lanes in which jobs have arrived, and a second one reads only those. Behind a backlog of other
 kinds, it continues where it has stopped, and so do claims. The first statement also tells in which
-queues a limit rule has room. See core/schema/functions/claiming/own_kinds.sql.
+queues a limit rule has room, and which kinds are left to a worker that names their queue. See
+core/schema/functions/claiming/own_kinds.sql.
 """
 
 from __future__ import annotations
@@ -143,6 +144,7 @@ class QueueSearch:
         self._last_connection: Connection | None = None
         self._waits_for_room = False
         self._kinds: list[str] = []
+        self._remaining_kinds: dict[str, list[str]] = {}  # in queues with dedicated kinds
         self._unknown_kinds: set[str] = set()
         self._reread_at_s = monotonic()
         self._is_rereading = True  # until no lane is left to read
@@ -153,7 +155,8 @@ class QueueSearch:
 
     def own_kinds(self, queue: str) -> OwnKinds:
         """Return the kinds for a claim from this queue, and where in its lanes they begin."""
-        return OwnKinds(self._kinds, dict(self._lanes.claim_from.get(queue, {})))
+        kinds = self._remaining_kinds.get(queue, self._kinds)
+        return OwnKinds(kinds, dict(self._lanes.claim_from.get(queue, {})))
 
     def claimed(self, queue: str, jobs: Iterable[ClaimedJob]) -> None:
         """Continue behind these jobs, and find out in the next step whether the queue has more.
@@ -221,8 +224,10 @@ class QueueSearch:
             outside = await self._find_arrivals(conn)
             unread = len(self._lanes.unread)
             rows = await self._read_lanes(conn)
-        claimable = self._lanes.with_own_kinds.keys() | outside["claimable"]
-        blocked = set(outside["held"]) - claimable
+        self._remaining_kinds = outside["remaining_kinds"]
+        dedicated = {queue for queue, kinds in self._remaining_kinds.items() if not kinds}
+        claimable = (self._lanes.with_own_kinds.keys() | outside["claimable"]) - dedicated
+        blocked = set(outside["held"]) - claimable - dedicated
         self._waits_for_room = bool(blocked)
         self._on_found(claimable, blocked)
         await self._learn_kinds({kind for row in rows for kind in row["other_kinds"]})

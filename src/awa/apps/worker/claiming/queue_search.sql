@@ -11,8 +11,9 @@ UPDATE awa.runtimes
 -- name: arrivals
 -- Returns the lanes that a search has to read, the queues in which a rule holds its jobs, and those
 -- in which a claim would find jobs outside of lanes: held ones, or ones that a worker has returned.
--- index: the indexes of awa.find_arrivals, awa.queues_holding_kinds, awa.queues_with_room and
---        awa.unknown_kinds
+-- For each queue with dedicated kinds, it also returns the kinds that remain for this worker.
+-- index: the indexes of awa.find_arrivals, awa.queues_holding_kinds, awa.queues_with_room,
+--        awa.unknown_kinds and awa.dedicated_kinds
 -- bound: the bounds of these functions, and the paused lanes
 -- params: runtime, kinds; named, seen, settled, mark (see awa.find_arrivals); paused (lanes);
 --         exceptions (patterns of queues), max_kinds
@@ -42,7 +43,11 @@ SELECT found.last_position, found.mark::text, found.seen::text,
        held.queues AS held,
        ARRAY(SELECT awa.queues_with_room(held.queues, %(kinds)s::text[])
               UNION
-             SELECT deferred.queue FROM deferred WHERE NOT deferred.is_held) AS claimable
+             SELECT deferred.queue FROM deferred WHERE NOT deferred.is_held) AS claimable,
+       (SELECT coalesce(jsonb_object_agg(dedicated.queue, ARRAY(
+                   SELECT unnest(%(kinds)s::text[]) EXCEPT SELECT unnest(dedicated.kinds))), '{}')
+          FROM awa.dedicated_kinds() dedicated
+         WHERE dedicated.kinds && %(kinds)s::text[]) AS remaining_kinds
   FROM held, awa.find_arrivals(%(named)s::text[], %(seen)s::pg_snapshot, %(settled)s::bigint,
                                %(mark)s::xid8) found
 

@@ -1,5 +1,6 @@
 -- Which workers serve a queue: those that name it, and those that serve all queues, have no
--- exception for it, and know the kinds of its jobs.
+-- exception for it, and know the kinds of its jobs. The latter leave a queue's *dedicated* kinds to
+-- the former.
 
 -- Returns whether a queue matches one of these patterns, in which only `*` is special.
 CREATE OR REPLACE FUNCTION awa.is_excepted(p_queue text, p_patterns text[]) RETURNS boolean
@@ -17,7 +18,20 @@ LANGUAGE sql IMMUTABLE
     RETURN r.all_queues_slots IS NOT NULL AND NOT r.queues ? p_queue
        AND (r.except_queues IS NULL OR NOT awa.is_excepted(p_queue, r.except_queues));
 
--- Returns whether a runtime would claim a job of this queue and kind.
+-- Returns each queue that a worker names, with the kinds that those workers know. A worker counts
+-- for a minute after its end, so that its restart doesn't send its jobs to smaller machines.
+-- index: runtimes_unsettled, runtimes_ended
+-- bound: the distinct queues and kinds of those runtimes
+CREATE OR REPLACE FUNCTION awa.dedicated_kinds() RETURNS TABLE (queue text, kinds text[])
+LANGUAGE sql STABLE ROWS 10 AS $$
+    SELECT named.queue, array_agg(DISTINCT known.kind)
+      FROM (SELECT DISTINCT r.queues, r.kinds FROM awa.runtimes r
+             WHERE r.state = 'alive' OR r.ended_at > now() - interval '1 minute') worker,
+           jsonb_object_keys(worker.queues) named(queue), unnest(worker.kinds) known(kind)
+     GROUP BY named.queue;
+$$;
+
+-- Returns whether a runtime would claim a job of this queue and kind, unless the kind is dedicated.
 CREATE OR REPLACE FUNCTION awa.would_claim(r awa.runtimes, p_queue text, p_kind text)
 RETURNS boolean
 LANGUAGE sql IMMUTABLE
@@ -27,6 +41,7 @@ LANGUAGE sql IMMUTABLE
 
 -- Returns the live workers that serve these queues without naming them. A worker counts if it knows
 -- the kind of an available job, if it runs a job of the queue, or if no job is available.
+-- Dedicated kinds don't count.
 -- index: runtimes_unsettled, the indexes of awa.queue_kinds and awa.open_attempts; deferred_jobs
 --        (queue, job_id) of parked jobs
 -- bound: the bound of awa.queue_kinds, and the jobs of such workers; nothing without such workers
@@ -49,10 +64,12 @@ BEGIN
     )
     SELECT unnamed.queue, r.id, available.kinds IS NULL
       FROM unnamed LEFT JOIN available USING (queue)
+      LEFT JOIN awa.dedicated_kinds() dedicated USING (queue)
       JOIN awa.runtimes r ON r.state = 'alive' AND awa.takes_unnamed(r, unnamed.queue)
-     WHERE available.kinds IS NULL
+     WHERE (available.kinds IS NULL AND (r.kinds <@ dedicated.kinds) IS NOT TRUE)
         OR EXISTS (SELECT FROM unnest(available.kinds) kind
-                    WHERE awa.would_claim(r, unnamed.queue, kind))
+                    WHERE awa.would_claim(r, unnamed.queue, kind)
+                      AND (kind = ANY (dedicated.kinds)) IS NOT TRUE)
         OR (r.id, unnamed.queue) IN (
                SELECT worker.id, lane.queue FROM awa.runtimes worker,
                       awa.open_attempts(worker.id, worker.open_since - interval '1 second') running
@@ -120,6 +137,7 @@ END $$;
 
 -- Returns each queue without a limit that one live worker names, and in which another one runs the
 -- same kinds because it serves all queues. The first worker's slots and rate don't bind the second.
+-- Only programs of schema 58 call it. Drop it when OLDEST_PROGRAM rises.
 -- index: runtimes_unsettled, queue_meta primary key
 -- bound: the distinct queues and kinds of the live runtimes, times those that serve all queues
 CREATE OR REPLACE FUNCTION awa.queues_served_twice()
