@@ -2,6 +2,7 @@
 
 import os
 import signal
+import subprocess
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -15,7 +16,7 @@ from tests.fixtures.waiting import until
 Rows = Callable[[str], list[tuple[Any, ...]]]
 
 MODULE = """
-import asyncio, multiprocessing, os, time, awa
+import asyncio, multiprocessing, os, subprocess, time, awa
 client = awa.AsyncClient(os.environ["AWA_DATABASE_URL"])
 
 if os.path.exists("broken"):
@@ -56,6 +57,25 @@ def fork(job):
     child.terminate()
     child.join(60)
     say(f"exit{child.exitcode}")
+
+@client.task(dict, kind="convert")
+def convert(job):
+    options = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL, **job.args}
+    converter = subprocess.Popen(["sleep", "60"], **options)
+    say("begun")
+    print("converter", converter.pid)
+    converter.wait()
+
+@client.task(dict, kind="upload")
+async def leave_an_upload(job):
+    def upload():
+        while not job.should_stop():
+            time.sleep(0.01)
+        time.sleep(2)  # longer than the shutdown of an idle worker
+        say("uploaded")
+    asyncio.get_running_loop().run_in_executor(None, upload)
+    await asyncio.sleep(0.1)
+    say("done")
 
 @client.task(dict, kind="poll")
 async def poll(job):
@@ -230,6 +250,49 @@ def test_workers_shut_down_gracefully_if_the_supervisor_is_killed(
     program.end()  # the workers have closed their output
     assert rows("SELECT state FROM awa.jobs") == [("completed",)]
     assert {state for (state,) in rows("SELECT state FROM awa.runtimes")} == {"stopped"}
+
+
+def is_running(pid: int) -> bool:
+    """Return whether a process lives. In a container, nobody may remove it after its end."""
+    state = subprocess.run(["ps", "-o", "stat=", str(pid)], capture_output=True, check=False)
+    return state.stdout.strip()[:1] not in (b"", b"Z")
+
+
+@pytest.mark.parametrize("killed", ["worker", "supervisor", "group"])
+def test_program_of_a_handler_ends_with_its_process(
+    awa: Awa, work: Callable[..., Program], killed: str
+) -> None:
+    awa("enqueue", "--kind", "convert")
+    program = work(AWA_SHUTDOWN_TIMEOUT_S="0.1" if killed == "supervisor" else "600")
+    worker, converter = reported(program, "begun"), reported(program, "converter")
+    if killed == "group":
+        program.signal_all(signal.SIGKILL)
+    else:
+        os.kill(worker if killed == "worker" else program.process.pid, signal.SIGKILL)
+    until(lambda: not is_running(converter) and not is_running(worker))
+
+
+def test_program_with_its_own_session_outlives_the_process(
+    awa: Awa, work: Callable[..., Program]
+) -> None:
+    awa("enqueue", "--kind", "convert", "--args", '{"start_new_session": true}')
+    program = work(AWA_SHUTDOWN_TIMEOUT_S="0.1")
+    reported(program, "begun")
+    daemon = reported(program, "converter")
+    program.process.terminate()
+    program.end()
+    assert is_running(daemon)
+    os.kill(daemon, signal.SIGKILL)
+
+
+def test_shutdown_waits_for_the_thread_of_a_completed_job(
+    awa: Awa, work: Callable[..., Program]
+) -> None:
+    awa("enqueue", "--kind", "upload")
+    program = work()
+    reported(program, "done")
+    program.process.terminate()
+    assert "uploaded" in program.end().out
 
 
 def test_second_signal_ends_all_processes_at_once(awa: Awa, work: Callable[..., Program]) -> None:

@@ -50,16 +50,14 @@ def replies(client: RunMethods) -> Mapping[str, Callable[..., Any]]:
     def workers() -> Mapping[str, Worker]:
         return running.workers if isinstance(running, FleetNode) else {"": running}
 
-    # The supervisor replaces a process that stops, unless it has asked for that itself.
     for worker in workers().values():
-        worker.is_replaced = True
+        worker.ends_its_process = True
 
     def add_maintenance() -> None:
         loop.call_soon_threadsafe(node._add_maintenance)
 
     def stopping() -> None:
         for worker in workers().values():
-            worker.is_replaced = worker.watchdog.is_retiring
             worker.announce_shutdown(client.settings.shutdown_timeout_s)
 
     def metrics() -> list[Family]:

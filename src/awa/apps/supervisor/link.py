@@ -1,11 +1,12 @@
 """The connection between a worker process and its supervisor, as the worker process sees it.
 
 It runs in a thread, so that it also works while the event loop is blocked. If the supervisor dies,
-the worker shuts down gracefully.
+the worker shuts down gracefully, unless the supervisor's whole process group was killed.
 """
 
 from __future__ import annotations
 
+import atexit
 import faulthandler
 import io
 import json
@@ -21,6 +22,7 @@ from dataclasses import asdict, dataclass
 from multiprocessing import current_process
 from typing import Any, Final
 
+from awa.apps.supervisor import groups
 from awa.apps.worker.attempts.starts import StartPage
 from awa.core.logs import Log
 
@@ -55,6 +57,8 @@ class ProcessConfig:
     """Maintenance has a process of its own."""
     starts_fd: int | None = None
     """The memory in which the process notes the attempts that have started."""
+    witness_fd: int = -1
+    """The socket to the witness of the supervisor's process group."""
 
     def roles(self, roles: Sequence[str]) -> list[str]:
         """Return which of the command's roles this process has."""
@@ -76,6 +80,11 @@ class SupervisorLink:
         self.config = config
         self._socket = socket.socket(fileno=config.socket_fd)
         self._socket.set_inheritable(False)
+        self._witness = socket.socket(fileno=config.witness_fd)
+        self._witness.set_inheritable(False)
+        self._is_orphaned = False
+        os.setsid()
+        atexit.register(self._end_programs)  # it runs after the handlers of the application
         if config.starts_fd is not None:
             StartPage.of_process = StartPage(config.starts_fd)
             os.close(config.starts_fd)
@@ -131,13 +140,21 @@ class SupervisorLink:
             self.send(name, None)
 
     def _shut_down(self) -> None:
-        """Shut down gracefully, because the supervisor has died."""
+        """Shut down, because the supervisor has died."""
+        self._is_orphaned = True
+        if groups.has_ended(self._witness):
+            self._end_programs()
         if self.config.number != MAINTENANCE:
             log.error("the supervisor of this worker has died, shutting down")
         os.kill(os.getpid(), signal.SIGTERM)
         time.sleep(self._shutdown_timeout_s + KILL_AFTER_S)
         log.error("the worker didn't shut down in time, ending at once")
-        os._exit(1)
+        self._end_programs()
+
+    def _end_programs(self) -> None:
+        """Kill this process and its group, if the supervisor can't do that any more."""
+        if self._is_orphaned:
+            groups.kill_group(os.getpid())
 
 
 def _reset_signals() -> None:
@@ -147,7 +164,7 @@ def _reset_signals() -> None:
 
 
 def _leave_ctrl_c_to_the_supervisor() -> None:
-    """Ignore Ctrl-C, which a terminal sends to all processes. The supervisor passes it on.
+    """Ignore SIGINT, which a service manager may send to all processes. The supervisor acts on it.
 
     A no-op signal handler affects only this process, whereas SIG_IGN would be inherited by a
     handler's programs.

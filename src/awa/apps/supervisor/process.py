@@ -17,6 +17,7 @@ from uuid import UUID
 from pydantic import TypeAdapter
 
 from awa.apps.supervisor.forks import Fork, start_process
+from awa.apps.supervisor.groups import kill_group, witness
 from awa.apps.supervisor.link import KILL_AFTER_S, MAINTENANCE, ProcessConfig
 from awa.apps.worker.attempts.starts import new_file, read_runtimes, read_starts
 from awa.apps.worker.support.status import WorkerStatus
@@ -75,11 +76,10 @@ class WorkerProcess:
         reader, writer = await asyncio.open_connection(sock=ours, limit=MESSAGE_MAX_BYTES)
         starts = new_file()
         with theirs, _ctrl_c_blocked():
-            config = replace(config, socket_fd=theirs.fileno(), starts_fd=starts.fileno())
+            fds = theirs.fileno(), starts.fileno(), witness().fileno()
+            config = replace(config, socket_fd=fds[0], starts_fd=fds[1], witness_fd=fds[2])
             process = await start_process(
-                *command,
-                env={**os.environ, **config.to_environment()},
-                pass_fds=(theirs.fileno(), starts.fileno()),
+                *command, env={**os.environ, **config.to_environment()}, pass_fds=fds
             )
         return cls(config, process, reader, writer, starts)
 
@@ -175,10 +175,12 @@ class WorkerProcess:
             self._process.terminate()
 
     def kill(self) -> None:
-        """End the process at once."""
+        """End the process and its programs at once."""
         self.killed = True
         with suppress(ProcessLookupError):
             self._process.kill()
+        if not self.exited.done():
+            kill_group(self.pid)
 
     async def running_jobs(self) -> int | None:
         """Return how many jobs are running, or None if the process doesn't reply at once."""
@@ -211,8 +213,9 @@ class WorkerProcess:
     async def _exit(self) -> int:
         with self._starts_file as file:
             code = await self._process.wait()
+            kill_group(self.pid)
             self.starts = read_starts(file)
-        # The last messages may still be unread. A program that a handler has started may keep the
+        # The last messages may still be unread. A daemon that a handler has forked may keep the
         # connection open.
         await asyncio.wait((self._reading,), timeout=LAST_MESSAGES_S)
         self._reading.cancel()

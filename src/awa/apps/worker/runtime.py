@@ -25,7 +25,6 @@ from awa.apps.worker.claiming.listening import Events, ListenerLoop
 from awa.apps.worker.claiming.other_queues import OtherQueuesLoop, make_loops, other_queues_loop
 from awa.apps.worker.claiming.queue_loop import QueueLoop
 from awa.apps.worker.claiming.rules import NewRules
-from awa.apps.worker.claiming.served_twice import ServedTwiceLog
 from awa.apps.worker.crashes.suspects import Probation, Suspects
 from awa.apps.worker.health.heartbeat import Heartbeat, allow_starts
 from awa.apps.worker.health.watchdog import Watchdog
@@ -54,6 +53,7 @@ from awa.core.db.own_pool import OwnPool
 from awa.core.db.pool import Pool, connection
 from awa.core.db.reserved_connection import ReservedConnection
 from awa.core.engine.inserting.task_keys import declare_tasks, follow_workers
+from awa.core.engine.maintaining import retention
 from awa.core.engine.observing import metrics
 from awa.core.engine.working import runtimes
 from awa.core.engine.working.idle import Sleeper
@@ -128,7 +128,7 @@ class Worker:
         }
         self.ledger: WorkerLedger
         self.stopping: bool = False
-        self.is_replaced: bool = False  # if it shuts down, its supervisor starts another process
+        self.ends_its_process: bool = False  # so its shutdown would end the threads of its jobs
         self.end_s: float = math.inf  # monotonic clock, when a shutdown must be over
         self.relay: Relay = Relay(
             self.reserved, lambda: self.runtime_id, self._sleepers, has_handlers=bool(queues)
@@ -169,6 +169,7 @@ class Worker:
             max((monotonic() - attempt.stopped_s for attempt in self._lost()), default=0.0),
             self.watchdog.abandoned.ages_s,
             self.watchdog.abandoned.pool_blocked_s,
+            self.watchdog.abandoned.key_kept_s,
         )
 
     async def start(self) -> None:
@@ -197,8 +198,6 @@ class Worker:
             self._spawn(self._services, "controls", self._controls.run)
             self._spawn(self._services, "suspects", self.suspects.run)
             self._spawn(self._services, "crashing kinds", self.suspects.containment.run)
-            served_twice = ServedTwiceLog(self, serves_all=self.other_queues is not None)
-            self._spawn(self._services, "queues served twice", served_twice.run)
             sleepers = [loop.wake for loop in self.queues.values()]
             self._spawn(self._beating, "idle queues", partial(check_idle_queues, self, sleepers))
         self._spawn(self._services, "listening", self._listener.run)
@@ -374,6 +373,7 @@ class Worker:
                 release=self.settings.release,
             )
             await self._connections.record(conn, runtime_id)
+            await retention.declare(conn, runtime_id, self.settings)
             if self.other_queues is not None:
                 await self.other_queues.register(conn, runtime_id)
             await declare_tasks(conn, runtime_id, published)
@@ -381,7 +381,6 @@ class Worker:
         ledger.on_failed = on_failed
         ledger.on_timeout = self._end_at_timeout
         ledger.keeps_unique_key = partial(keeps_unique_key, self.pool)
-        ledger.report_end = self.finisher.end
         ledger.kinds = kinds
         ledger.journals = self.journals
         ledger.stopping = self.stopping
@@ -405,7 +404,6 @@ class Worker:
         """Wait for threads that outlive their attempts, unless `hurry` is called."""
         self.ledger.threads_until_s = until_s
         had_threads = self._has_threads_to_join()
-        # The supervisor's notice that it doesn't replace this process may be on its way.
         log_at_s = monotonic() + UNWIND_S
         while monotonic() < until_s and not self._hurry.is_set():
             has_threads = self._has_threads_to_join()
@@ -419,7 +417,7 @@ class Worker:
             await wait(self._hurry, min(THREAD_CHECK_S, until_s - monotonic()))
 
     def _has_threads_to_join(self) -> bool:
-        """Return whether a retry waits for a thread, or a replacement would end a slow one.
+        """Return whether a retry waits for a thread, or the exit would end a slow one.
 
         A retry waits only while this worker is registered.
         """
@@ -428,7 +426,7 @@ class Worker:
             return True
         earliest_s = monotonic() - HUNG_AFTER_S
         has_young_handlers = any(attempt.stopped_s > earliest_s for attempt in timed_out)
-        return self.is_replaced and (has_young_handlers or has_young_calls())
+        return self.ends_its_process and (has_young_handlers or has_young_calls())
 
     def _lost(self) -> list[Attempt]:
         """Return the attempts that have ended although their handlers are still running."""
