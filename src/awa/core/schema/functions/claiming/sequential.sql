@@ -25,7 +25,8 @@ BEGIN
     ELSIF o.concurrency_limit <> 1 THEN
         RAISE EXCEPTION 'a sequential job requires the concurrency_limit 1, got %',
             o.concurrency_limit USING ERRCODE = '22023';
-    ELSIF o.run_at > p_now THEN
+    -- A child beyond the limit of a gather is due later still: see workflows/sql/windows.sql.
+    ELSIF o.run_at > p_now AND o.run_at < '9000-01-01Z' THEN
         RAISE EXCEPTION 'a sequential job can''t be delayed, because all later jobs of its key '
             'would wait too' USING ERRCODE = '22023';
     END IF;
