@@ -137,7 +137,7 @@ async def test_worker_warns_if_the_pool_is_smaller_than_its_slots(
     assert ("Django's pool has" in caplog.text) is warns
 
 
-def test_function_task_has_typed_results_and_keeps_the_connection_of_its_draft(client, caplog):
+def test_function_task_has_typed_results_and_keeps_the_connection_of_its_draft(client):
     @client.task
     def pair() -> tuple[int, int]:
         return 1, 2
@@ -148,7 +148,6 @@ def test_function_task_has_typed_results_and_keeps_the_connection_of_its_draft(c
         async_to_sync(pair.enqueue_many)(drafts)
         transaction.set_rollback(True)
     assert client.list_jobs_sync() == []
-    assert "the connection of a draft" not in caplog.text
     stored = pair.enqueue_sync()
     with eager(client):
         job = pair.enqueue_sync()

@@ -1,7 +1,7 @@
 """No way of enqueueing silently drops an option of a draft."""
 
-import asyncio
 import inspect
+from contextlib import nullcontext
 from datetime import UTC, datetime
 
 import asyncpg
@@ -16,7 +16,7 @@ from awa import bridge
 from awa.core.options import JOB_OPTIONS
 from awa.testing import drain, eager
 
-UNUSED = "the connection of a draft"
+REFUSAL = "a draft of note"
 
 
 def note(number: int = 0) -> None: ...
@@ -115,15 +115,27 @@ async def test_option_is_stored_or_refused(client, conn, way, option):
 
 
 @pytest.mark.parametrize("way", WAYS)
-async def test_connection_is_used_or_reported(client, conn, way, caplog):
+async def test_connection_is_used_or_the_call_is_refused(client, conn, way):
     task = client.task(note)
+    refusal = pytest.raises(awa.ValidationError, match=REFUSAL)
     async with conn.transaction(force_rollback=True):
-        await WAYS[way](client, task, task.options(connection=conn).draft())
-    outlived = len(await client.list_jobs(kind="note"))
-    assert outlived == caplog.text.count(UNUSED) == (way not in WITHOUT_CONNECTION)
+        with nullcontext() if way in WITHOUT_CONNECTION else refusal:
+            await WAYS[way](client, task, task.options(connection=conn).draft())
+    assert await client.list_jobs(kind="note") == []
 
 
-async def test_transaction_and_its_connection_are_the_same(client, caplog):
+async def test_cancellation_needs_the_connection_of_its_draft(client, conn):
+    task = client.task(note, unique_opts={})
+    job = await task.enqueue()
+    async with conn.transaction(force_rollback=True):
+        draft = task.options(connection=conn).draft()
+        with pytest.raises(awa.ValidationError, match=REFUSAL):
+            await client.cancel_by_unique_key(draft)
+        await client.cancel_by_unique_key(draft, connection=conn)
+    assert (await client.get_job(job)).state == "available"
+
+
+async def test_transaction_and_its_connection_are_the_same(client):
     task = client.task(note)
     async with client.transaction() as tx:
         drafts = [task.options(connection=tx).draft(), task.options(connection=tx.connection)]
@@ -132,10 +144,9 @@ async def test_transaction_and_its_connection_are_the_same(client, caplog):
         await bridge.insert_many_jobs(tx.connection, drafts, queue="mail")
         assert await client.list_jobs() == []
     assert len(await client.list_jobs(queue="mail")) == 6
-    assert UNUSED not in caplog.text
 
 
-def test_blocking_calls_use_the_connection(database_url, caplog):
+def test_blocking_calls_use_the_connection(database_url):
     with awa.Client(database_url) as client:
         task = client.task(note)
         with psycopg.connect(database_url) as conn, client.transaction() as tx:
@@ -149,12 +160,9 @@ def test_blocking_calls_use_the_connection(database_url, caplog):
                 assert client.insert(draft).state == "completed"
             assert client.list_jobs() == []
         assert len(client.list_jobs()) == 7
-    assert UNUSED not in caplog.text
 
 
-async def test_unusable_connection_is_reported_and_the_jobs_are_stored(
-    client, conn, database_url, caplog
-):
+async def test_unusable_connection_is_refused(client, conn, database_url):
     task = client.task(note)
     async with client.transaction() as ended:
         pass
@@ -165,17 +173,20 @@ async def test_unusable_connection_is_reported_and_the_jobs_are_stored(
     async with asyncpg.create_pool(**place, min_size=1) as pool, pool.acquire() as released:
         pass
     with psycopg.connect(database_url) as blocking:
-        for connection in (ended, closed, released, blocking, conn, "a text"):
-            await task.enqueue_many([task.options(connection=connection).draft()])
-    async with conn.transaction(force_rollback=True), client.transaction() as tx:
+        for connection in (ended, closed, released, blocking, "a text"):
+            with pytest.raises((awa.AwaError, asyncpg.InterfaceError)):
+                await task.enqueue_many([task.options(connection=connection).draft()])
+    async with conn.transaction(), client.transaction() as tx:
         draft = task.options(connection=conn).draft()
-        task.enqueue_many_sync([draft])
-        await task.enqueue_many([draft, task.draft()])
-        await task.enqueue_many([draft, task.options(connection=tx).draft()])
-    assert (len(await client.list_jobs()), caplog.text.count(UNUSED)) == (11, 9)
+        with pytest.raises(awa.ValidationError, match=REFUSAL):
+            task.enqueue_many_sync([draft])
+        for other in (task.draft(), task.options(connection=tx).draft()):
+            with pytest.raises(awa.ValidationError, match=REFUSAL):
+                await client.insert_many([draft, other])
+    assert await client.list_jobs() == []
 
 
-def test_draft_is_stored_although_its_transaction_has_ended(database_url, caplog):
+def test_draft_is_refused_after_its_transaction(database_url):
     engine = create_engine("postgresql+psycopg://", creator=lambda: psycopg.connect(database_url))
     with awa.Client(database_url) as client, psycopg.connect(database_url) as conn:
         task = client.task(note)
@@ -185,15 +196,19 @@ def test_draft_is_stored_although_its_transaction_has_ended(database_url, caplog
                 client.insert(draft)
             assert client.list_jobs() == []
         for draft in drafts:
-            client.insert(draft)
-        assert (len(client.list_jobs()), caplog.text.count(UNUSED)) == (4, 2)
+            with pytest.raises(awa.ValidationError, match="has ended"):
+                client.insert(draft)
+        assert len(client.list_jobs()) == 2
     engine.dispose()
 
 
-async def test_drafts_of_an_idle_connection_can_be_inserted_concurrently(client, database_url):
-    place = conninfo_to_dict(database_url)
+async def test_idle_connection_of_a_draft_is_used(client, second_url):
+    place = conninfo_to_dict(second_url)
     place["database"] = place.pop("dbname")
     async with asyncpg.create_pool(**place, min_size=1) as pool, pool.acquire() as idle:
         draft = client.task(note).options(connection=idle).draft()
-        await asyncio.gather(client.insert(draft), client.insert(draft))
-    assert len(await client.list_jobs()) == 2
+        await client.insert(draft)
+        await client.insert_many([draft, draft])
+        assert not idle.is_in_transaction()
+        assert await idle.fetchval("SELECT count(*) FROM awa.jobs") == 3
+    assert await client.list_jobs() == []

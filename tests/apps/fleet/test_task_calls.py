@@ -2,6 +2,8 @@
 
 from datetime import date
 
+import pytest
+
 import awa
 from awa.testing import drain
 
@@ -10,7 +12,7 @@ def due() -> date:
     return date.max
 
 
-async def test_draft_connection_is_used_unless_the_call_names_another_place(fleet, caplog):
+async def test_draft_connection_is_used_and_another_place_is_refused(fleet):
     task = fleet.task(due)
     holder = await fleet.database_for("acme")
     (other,) = fleet.databases.keys() - {holder}
@@ -19,10 +21,11 @@ async def test_draft_connection_is_used_unless_the_call_names_another_place(flee
         await fleet.insert(draft)
         await task.enqueue_many([draft])
         assert await fleet.list_jobs() == []
-        await fleet.insert(draft, key="acme")
-        await fleet.insert_many([draft], database=holder)
-    assert [len(await fleet[name].list_jobs()) for name in (holder, other)] == [2, 2]
-    assert caplog.text.count("the connection of a draft") == 2
+        with pytest.raises(awa.Conflict, match="belongs to"):
+            await fleet.insert(draft, key="acme")
+        with pytest.raises(awa.ValidationError, match="connection of a draft"):
+            await fleet.insert_many([draft], database=holder)
+    assert [len(await fleet[name].list_jobs()) for name in (holder, other)] == [0, 2]
 
 
 async def test_typed_result_is_found_in_each_database(database_url, second_url):

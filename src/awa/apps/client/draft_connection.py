@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from dataclasses import dataclass
 from typing import Any
 
@@ -11,7 +12,7 @@ from awa.bridge.facade import Facade
 from awa.bridge.recognise import find_adapter
 from awa.core import context
 from awa.core.engine.inserting.route import Route
-from awa.core.errors import Conflict
+from awa.core.errors import invalid_field
 from awa.core.logs import Log
 from awa.core.options import check_options
 from awa.core.tasks.named_connection import InsertRequest
@@ -51,30 +52,33 @@ class DraftConnection:
         """As `insert`, for blocking code."""
         if not _is_blocking_transaction(self.given):
             return bridge.at_once(_insert_on(self.given, request, blocking=True))
-        if (transaction := self.given.aio)._connection is None:
-            return None
+        transaction = self.given.aio
         run = self.given._portal.run
         return context.call_from_here(lambda: run(_insert_in(transaction, request)))
 
 
 async def _insert_in(transaction: Transaction, request: InsertRequest) -> Any:
     async with transaction._turn:
-        return await _insert_on(transaction._connection, request, blocking=False)
+        return await _insert_on(transaction.connection, request, blocking=False)
 
 
 async def _insert_on(connection: Any, request: InsertRequest, *, blocking: bool) -> Any:
-    client = request.client
-    if client._eager is not None or not await _can_serve(connection, blocking=blocking):
+    adapter = _adapter_of(connection)
+    if request.client._eager is not None or adapter is None or adapter.blocking != blocking:
         return None
+    is_atomic = request.method == "insert" or await adapter.in_transaction()
+    async with nullcontext() if is_atomic else Facade(adapter).transaction():
+        return await _insert_through_bridge(connection, request, blocking=blocking)
+
+
+async def _insert_through_bridge(connection: Any, request: InsertRequest, *, blocking: bool) -> Any:
+    client = request.client
     options: Any = dict(request.options)
     if client._places_jobs:
         if options.pop("database", None) is not None:
-            return None
+            raise invalid_field("database", "can't be combined with the connection of a draft")
         key = options.pop("key", None)
-        try:
-            connection = await client._checked(connection, key, blocking=blocking)
-        except Conflict:  # it leads to another database, and the usual insert warns
-            return None
+        connection = await client._checked(connection, key, blocking=blocking)
     check_options(options)  # the bridges have parameters that aren't options
     if blocking:
         insert_sync: Any = (
@@ -83,17 +87,6 @@ async def _insert_on(connection: Any, request: InsertRequest, *, blocking: bool)
         return insert_sync(connection, request.given, tasks=client.tasks, **options)
     insert: Any = bridge.insert_job if request.method == "insert" else bridge.insert_many_jobs
     return await insert(connection, request.given, tasks=client.tasks, **options)
-
-
-async def _can_serve(connection: Any, *, blocking: bool) -> bool:
-    adapter = _adapter_of(connection)
-    if adapter is None or adapter.blocking != blocking:
-        return False
-    try:
-        return not _is_closed(adapter._connection) and await adapter.in_transaction()
-    except Exception as problem:  # such as a session in `after_commit`, or without an engine
-        _log_unusable(problem)
-        return False
 
 
 def _transaction_of(connection: object) -> object:
@@ -120,7 +113,7 @@ def _adapter_of(connection: object) -> DriverAdapter | None:
 
 
 def _log_unusable(problem: Exception) -> None:
-    """Log the cause. The warning follows if the draft is inserted without its connection."""
+    """Log the cause. The call that takes the draft is refused if it can't use the connection."""
     log.debug("checking a draft's connection raised %s", type(problem).__name__)
 
 

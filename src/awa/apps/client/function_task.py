@@ -20,6 +20,7 @@ from typing import (
 )
 
 from awa.apps.client.children import ChildCalls
+from awa.apps.client.outside_loop import also_outside_loop
 from awa.apps.client.results import TaskResults
 from awa.core import context, lazy
 from awa.core.arguments.signature import Signature
@@ -206,7 +207,8 @@ class FunctionTask(Draftable, ChildCalls[P, R], TaskResults):
         """Prepare a call without enqueueing it.
 
         The draft keeps the task's options. Its `connection` is used if the inserting call has none,
-        and all drafts name the same one. Awa logs a warning if it can't use that connection.
+        and all drafts name the same one. A call that can't use that connection raises
+        `ValidationError`, as does any call after the draft's transaction has ended.
 
         Args:
             *args: The positional arguments for the task's function, without its `job` parameter.
@@ -239,11 +241,13 @@ class FunctionTask(Draftable, ChildCalls[P, R], TaskResults):
     ) -> Job[Arguments]: ...
     @overload
     async def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[Arguments]: ...
+    @also_outside_loop
     async def enqueue(self, /, *args: Any, **kwargs: Any) -> Job[Arguments]:
         """Enqueue a job that calls the function with these arguments.
 
         All arguments go to the function. To set the queue, a delay or a transaction, call `options`
-        first.
+        first. Outside an event loop, a task of `awa.Client` or of Django's client stores the job at
+        once, as `enqueue_sync` does.
 
         Args:
             *args: The positional arguments for the task's function, without its `job` parameter.
@@ -299,6 +303,7 @@ class FunctionTask(Draftable, ChildCalls[P, R], TaskResults):
         call: Any = draft_call(self._task, self._signature, args, kwargs, self._options_now())
         return self._insert_sync(call, "insert", bridge.insert_job_sync)
 
+    @also_outside_loop
     async def enqueue_many(self, calls: Calls) -> list[Job[Arguments]]:
         """Enqueue several calls atomically: either all jobs are stored, or none.
 
@@ -456,6 +461,10 @@ class TaskClient(JobMethods):
 
     _places_jobs = False  # true for a fleet
     _eager: Eager | None = None
+
+    def _serves_blocking_code(self) -> bool:
+        """Return whether the client is meant for callers that have no event loop."""
+        return self._connector.is_blocking
 
     def _fleet(self) -> ChecksConnections | None:
         """Return the fleet that function tasks enqueue through, if it is one."""

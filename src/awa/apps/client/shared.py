@@ -30,6 +30,10 @@ class _AnyClient(TaskMethods):
         client = self._connected()
         return None if client is None else client._eager
 
+    def _serves_blocking_code(self) -> bool:
+        client = self._connected()
+        return client is None or client._serves_blocking_code()  # without one, the call raises
+
     def _fleet(self) -> ChecksConnections | None:
         client = self._connected()
         return None if client is None else client._fleet()

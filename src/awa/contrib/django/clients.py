@@ -35,6 +35,7 @@ from awa.contrib.django.threads import has_orm_thread
 from awa.core.context import CURRENT_REPLAY
 from awa.core.db.run import Connection
 from awa.core.job import Job
+from awa.core.tasks.draft_connections import using_draft_connection
 from awa.jobs.client.transaction import Transaction
 from awa.toolkit.connector import Connector, Scope
 
@@ -129,6 +130,8 @@ def _for_views(
     @wraps(method)
     async def call(client: AsyncClient, /, *args: P.args, **kwargs: P.kwargs) -> T:
         work = method(client, *args, **kwargs)
+        if _in_call.get() is client._connector:  # from a function task, which has switched already
+            return await work
         # Outside of requests, tests and jobs, nothing would close or repair Django's connection.
         if has_orm_thread() and kwargs.get("connection") is None:
             return await client._connector.call(work, scope)
@@ -153,10 +156,13 @@ class DjangoClient(AsyncClient):
     """A client whose methods for single jobs and for schedules use Django's open transaction.
 
     Don't construct it yourself: import `client` from `awa.contrib.django.worker`. It has all
-    methods of `awa.AsyncClient`. The methods that join the transaction also have synchronous
-    versions for views, such as `get_job_sync` and `cancel_sync`.
+    methods of `awa.AsyncClient`. `insert` and `insert_many` join the transaction as its tasks do.
+    The other methods that join it also have synchronous versions for views, such as `get_job_sync`
+    and `cancel_sync`.
     """
 
+    insert = using_draft_connection(_for_views(AsyncClient.insert)[0])
+    insert_many = using_draft_connection(_for_views(AsyncClient.insert_many, "atomic")[0])
     get_job, get_job_sync = _for_views(AsyncClient.get_job, "read")
     list_jobs, list_jobs_sync = _for_views(AsyncClient.list_jobs, "read")
     cancel, cancel_sync = _for_views(AsyncClient.cancel)
@@ -231,6 +237,9 @@ class DjangoClient(AsyncClient):
         slots = sum(queue.max_workers for queue in options)
         warn_about_small_pools(min(slots, total_slots(options, max_workers)))
         return node
+
+    def _serves_blocking_code(self) -> bool:
+        return True
 
     def _load_tasks(self) -> None:
         import_related(app.name for app in apps.get_app_configs() if app.name != __package__)

@@ -1,7 +1,7 @@
 """Decide whether drafts are inserted on the connection that they name.
 
 A call without a connection uses the one that all its drafts name. Otherwise the call proceeds as
-usual, and `warn_of_unused` reports the drafts where they are stored.
+usual, and `refuse_unused` checks the drafts against the connection that would store them.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from contextvars import ContextVar
 from functools import partial, wraps
 from typing import Any, Final, TypeVar, cast
 
-from awa.core.logs import Log
+from awa.core.errors import invalid_field
 from awa.core.tasks.named_connection import InsertRequest, NamedConnection
 from awa.core.tasks.prepare import Call, Draft, Draftable
 
@@ -20,9 +20,9 @@ F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")
 
 FOR_INSERTS: Final = (
-    "pass one connection with an open transaction to the call: "
+    "give all drafts and the call the same connection, as in "
     "await task.options(connection=conn).enqueue_many(drafts), or enqueue_many_sync(drafts) for a "
-    "synchronous connection"
+    "synchronous connection; or remove the option from the drafts"
 )
 FOR_SCHEDULES: Final = (
     "to store a schedule in a transaction, call client.set_cron_job(…, connection=conn)"
@@ -37,8 +37,6 @@ FOR_LATER_JOBS: Final = (
 
 # Only the outermost call decides. Inner calls may run in another thread, or for another database.
 _is_declined: Final = ContextVar("awa_draft_connection_declined", default=False)
-
-log = Log("awa.node")
 
 
 def using_draft_connection(method: F) -> F:
@@ -73,20 +71,25 @@ def insert_sync(request: InsertRequest, as_usual: Callable[[], T]) -> T:
         return as_usual()
 
 
-def warn_of_unused(
-    jobs: Sequence[object], advice: str, *, used: object = None, outlives: str = "its job"
-) -> None:
-    """Log one warning if a draft names another connection than the one that is `used`."""
-    # A Python warning could be raised as an error, and then nothing would be inserted.
-    for connection in _named_by(jobs):
-        if connection is not None and not connection.is_same(used):
-            log.warning(
-                "the connection of a draft of %s isn't used, so %s outlives a rollback; %s",
-                connection.kind,
-                outlives,
-                advice,
+def refuse_unused(jobs: Sequence[object], advice: str, *, used: object = None) -> None:
+    """Raise ValidationError unless each draft with a connection joins its transaction on `used`."""
+    for connection in filter(None, _named_by(jobs)):
+        if connection.has_ended():
+            raise invalid_field(
+                "connection",
+                f"a draft of {connection.kind} was made in a transaction that has ended",
+                hint="use the draft inside its transaction, or make it without the connection",
             )
-            return
+        if not connection.is_same(used):
+            raise invalid_field(
+                "connection",
+                f"a draft of {connection.kind} names a connection that this call can't use, so "
+                "the call would outlive a rollback",
+                hint=advice,
+            )
+
+
+warn_of_unused = refuse_unused
 
 
 def _shared_by(jobs: Sequence[object]) -> NamedConnection | None:

@@ -11,7 +11,7 @@ from awa.core import lazy
 from awa.core.errors import NoDatabase
 from awa.core.job import Job, id_of
 from awa.core.options import JobOptions, UniqueOpts
-from awa.core.tasks.draft_connections import FOR_CANCELLATIONS, warn_of_unused
+from awa.core.tasks.draft_connections import FOR_CANCELLATIONS, refuse_unused
 from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_job_database
 
@@ -119,8 +119,8 @@ class ChangingMethods(ClientBase):
                 uniqueness by kind and arguments.
             run_at: The job's due time, if it is unique `by_period`.
             reason: Why you make this change. The timeline shows this text.
-            connection: Cancel the job in this transaction, as with `cancel`. The connection of a
-                draft isn't used, because its role may not be allowed to cancel jobs.
+            connection: Cancel the job in this transaction, as with `cancel`. If `args` is a
+                draft that names a connection, pass the same one here.
 
         Returns:
             The cancelled job.
@@ -143,7 +143,7 @@ class ChangingMethods(ClientBase):
             (await self._home()).connection() if connection is None else self._joining(connection)
         )
         async with chosen as conn:
-            warn_of_unused([args], FOR_CANCELLATIONS, used=conn, outlives="the cancellation")
+            refuse_unused([args], FOR_CANCELLATIONS, used=conn)
             return await change.cancel_by_unique_key(conn, unique_key, reason=reason)
 
     @in_job_database()

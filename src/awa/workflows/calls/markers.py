@@ -11,7 +11,7 @@ from awa.core.arguments import changed_values
 from awa.core.arguments.details import details_of, restore
 from awa.core.checks import check_kind
 from awa.core.errors import ValidationError, invalid_field
-from awa.core.tasks.draft_connections import FOR_LATER_JOBS, warn_of_unused
+from awa.core.tasks.draft_connections import FOR_LATER_JOBS, refuse_unused
 from awa.core.tasks.prepare import Call as TaskCall
 from awa.core.tasks.prepare import Draft, NewJob, prepare
 from awa.workflows.calls.children import NOT_DETERMINISTIC, as_children
@@ -95,11 +95,11 @@ class _OnCancel(Call[OnCancel]):
         replay.has_on_cancel = True
         try:
             self._job = prepare(draft, {}, replay.tasks)
-            warn_of_unused([draft], FOR_LATER_JOBS)
+            refuse_unused([draft], FOR_LATER_JOBS)
             if "unique_opts" in self._job.options:
                 raise invalid_field("unique_opts", "a conflict would lose the job")
         except ValidationError as problem:
-            remedy = "pass a draft such as refund.draft(…), without unique_opts or debounce"
+            remedy = "pass a draft such as refund.draft(…), without a connection or a unique key"
             replay.refuse(f"awa.on_cancel can't record its job: {problem.message}", remedy)
         super().__init__(replay, f"on_cancel:{self._job.options['kind']}")
 

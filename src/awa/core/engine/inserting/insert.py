@@ -28,7 +28,7 @@ from awa.core.job import Job, UnreadJob, inserted_jobs, job_from_row, own_metada
 from awa.core.options import DEFAULTS, Options
 from awa.core.states import JobState
 from awa.core.tasks.debounce import first_run_at
-from awa.core.tasks.draft_connections import FOR_INSERTS, warn_of_unused
+from awa.core.tasks.draft_connections import FOR_INSERTS, refuse_unused
 from awa.core.tasks.prepare import Call, NewJob, arguments_of, prepare, prepare_alike, prepare_many
 from awa.core.tasks.task import Tasks
 from awa.core.telemetry import tracing
@@ -50,7 +50,7 @@ async def insert_job(
     """
     context.refuse_in_workflow()
     new = prepare(args, options, tasks)
-    warn_of_unused([args], FOR_INSERTS, used=conn)
+    refuse_unused([args], FOR_INSERTS, used=conn)
     with tracing.producer("send", [new.options], 1) as span:
         try:
             inserted = await enqueue_one(conn, new, alone=alone)
@@ -81,7 +81,7 @@ async def insert_jobs(
     """
     context.refuse_in_workflow()
     inputs = list(jobs)
-    warn_of_unused(inputs, FOR_INSERTS, used=conn)
+    refuse_unused(inputs, FOR_INSERTS, used=conn)
     if isinstance(conn, Route):
         return await insert_prepared(conn, inputs, prepare_many(inputs, options, tasks))
     try:
