@@ -215,19 +215,6 @@ async def test_celery_revocation_counts(conn, runner, shop):
     await undo(conn, runner, shop.operation, cancelled_again=1)
 
 
-@pytest.mark.parametrize("passes_it", [False, True])
-async def test_connection_of_a_draft_is_ignored_with_a_warning(client, caplog, passes_it):
-    @client.task(unique_opts={})
-    async def remind(order: int) -> None: ...
-
-    job = await remind.enqueue(1)
-    async with client.transaction() as tx:
-        draft = remind.options(connection=tx).draft(1)
-        await client.cancel_by_unique_key(draft, connection=tx if passes_it else None)
-        assert (await client.get_job(job)).state == ("available" if passes_it else "cancelled")
-    assert ("connection=conn" in caplog.text) != passes_it
-
-
 async def test_locked_older_job_doesnt_keep_the_holder_from_being_cancelled(
     client, conn, shop, monkeypatch
 ):

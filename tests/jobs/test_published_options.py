@@ -58,10 +58,12 @@ async def test_keys_of_the_task_apply_unless_they_are_functions(enqueue, awa):
     for _ in range(2):
         await enqueue({"concurrency_key": "{tenant}", "unique_opts": {"on_conflict": "ignore"}})
         await enqueue({"debounce": Debounce(key="{order}", seconds=600)})
-    assert "is a function" in (await enqueue({"concurrency_key": str}))["warnings"][0]
+    for task in {"concurrency_key": str}, {"debounce": Debounce(key=str, seconds=1)}:
+        assert "with a function" in str(await enqueue(task))
+    await enqueue({"concurrency_key": str}, concurrency_key="own")
     lines = (await asyncio.to_thread(awa, "job", "export", "kind:charge")).out.splitlines()
     keys = sorted(json.loads(line).get("concurrency_key") or "" for line in lines)
-    assert keys == ["", "acme", "debounce:charge:7"]
+    assert keys == ["acme", "debounce:charge:7", "own"]
 
 
 async def test_caller_can_do_without_the_options_of_the_task(enqueue, rows):
@@ -84,16 +86,49 @@ async def test_request_or_command_decides_for_jobs_that_do_not(api, awa, conn, r
 
 
 @pytest.mark.parametrize(
-    ("task", "job", "warns"),
+    ("task", "job", "is_refused"),
     [
         ({"expires": 60}, {}, True),
         ({}, {"expires": "2089-01-01T00:00:00Z"}, True),
         ({"expires": 60}, {"expires": "2091-01-01T00:00:00Z"}, False),
     ],
 )
-async def test_job_that_would_expire_before_it_is_due_gets_a_warning(enqueue, task, job, warns):
+async def test_job_that_would_expire_before_it_is_due_is_refused(
+    enqueue, rows, task, job, is_refused
+):
     response = await enqueue(task, run_at="2090-01-01T00:00:00Z", **job)
-    assert ("expire before it is due" in str(response.get("warnings"))) is warns
+    assert ("before it is due" in str(response)) is is_refused
+    assert rows("SELECT count(*) FROM awa.jobs") == [(0 if is_refused else 1,)]
+
+
+async def test_templates_in_the_tags_of_the_task_are_filled_in(enqueue, rows):
+    await enqueue({"tags": ["tenant:{tenant}", "order:{order}"]})
+    assert rows("SELECT tags FROM awa.jobs") == [(["tenant:acme", "order:7"],)]
+
+
+async def test_context_of_the_command_gets_the_published_scope(
+    awa, conn, rows, monkeypatch, tmp_path
+):
+    client = AsyncClient()
+    client.task(charge, unique_opts={"on_conflict": "ignore"})
+
+    async def enqueue_for(tenant, request, *words):
+        values = json.dumps({"tenant": tenant, "request": request})
+        return await asyncio.to_thread(awa, "enqueue", "--context", values, *words)
+
+    await publish_keys(conn, client.tasks)
+    assert "scope" in (await enqueue_for("acme", 0, "--kind=charge")).err
+    with monkeypatch.context() as worker:
+        worker.setattr("awa.core.context.declared_scope", lambda: ["tenant"])
+        await publish_keys(conn, client.tasks)
+    (tmp_path / "job").write_text('{"kind": "charge", "metadata": {"line": 1}}')
+    await enqueue_for("acme", 1, "--kind=charge")
+    await enqueue_for("acme", 2, "--kind=charge")
+    await enqueue_for("globex", 3, f"--file={tmp_path / 'job'}")
+    assert rows("SELECT metadata -> '_awa_context' FROM awa.jobs ORDER BY id") == [
+        ({"tenant": "acme", "request": 1},),
+        ({"tenant": "globex", "request": 3},),
+    ]
 
 
 def tasks_in(queue):

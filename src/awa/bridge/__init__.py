@@ -41,8 +41,9 @@ async def insert_job(
             SQLAlchemy `AsyncSession` or `AsyncConnection`.
         args: The job's arguments: an instance of an argument class, a dict (which requires `kind`),
             or a draft such as `send_email.draft(…)`.
-        tasks: Pass `client.tasks` to apply the defaults of the registered task, such as its queue.
-            A draft from `task.draft` already includes them.
+        tasks: Pass `client.tasks` to take the task's options, such as its queue, from there.
+            Otherwise they are the options that workers have published. A draft from `task.draft`
+            brings its own.
         **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
             `run_at`, `expires`, `timeout`, `max_attempts`, `tags`, `metadata`, `unique_opts`,
             `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
@@ -75,8 +76,9 @@ def insert_job_sync(
             `Connection`, or a Django connection such as `django.db.connection`.
         args: The job's arguments: an instance of an argument class, a dict (which requires `kind`),
             or a draft such as `send_email.draft(…)`.
-        tasks: Pass `client.tasks` to apply the defaults of the registered task, such as its queue.
-            A draft from `task.draft` already includes them.
+        tasks: Pass `client.tasks` to take the task's options, such as its queue, from there.
+            Otherwise they are the options that workers have published. A draft from `task.draft`
+            brings its own.
         **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
             `run_at`, `expires`, `timeout`, `max_attempts`, `tags`, `metadata`, `unique_opts`,
             `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
@@ -104,8 +106,9 @@ async def insert_many_jobs(
         connection: A psycopg `AsyncConnection` or its cursor, an asyncpg `Connection`, or a
             SQLAlchemy `AsyncSession` or `AsyncConnection`.
         jobs: The arguments of each job, or drafts for jobs that have their own options.
-        tasks: Pass `client.tasks` to apply the defaults of the registered task, such as its queue.
-            A draft from `task.draft` already includes them.
+        tasks: Pass `client.tasks` to take the task's options, such as its queue, from there.
+            Otherwise they are the options that workers have published. A draft from `task.draft`
+            brings its own.
         **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
             `run_at`, `expires`, `timeout`, `max_attempts`, `tags`, `metadata`, `unique_opts`,
             `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
@@ -134,8 +137,9 @@ def insert_many_jobs_sync(
         connection: A psycopg or psycopg2 connection or its cursor, a SQLAlchemy `Session` or
             `Connection`, or a Django connection such as `django.db.connection`.
         jobs: The arguments of each job, or drafts for jobs that have their own options.
-        tasks: Pass `client.tasks` to apply the defaults of the registered task, such as its queue.
-            A draft from `task.draft` already includes them.
+        tasks: Pass `client.tasks` to take the task's options, such as its queue, from there.
+            Otherwise they are the options that workers have published. A draft from `task.draft`
+            brings its own.
         **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
             `run_at`, `expires`, `timeout`, `max_attempts`, `tags`, `metadata`, `unique_opts`,
             `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.

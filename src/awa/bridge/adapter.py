@@ -39,6 +39,10 @@ class DriverAdapter(ABC):
         """Return whether a transaction is open, which the caller commits."""
         return self.has_begun() or not self._connection.autocommit
 
+    async def origin(self) -> object:
+        """Return the connection, or the library's object that lasts longer."""
+        return self._connection
+
     def has_begun(self) -> bool:
         """Return whether a transaction has begun, rather than beginning with the next statement."""
         return bool(self._connection.info.transaction_status != psycopg.pq.TransactionStatus.IDLE)

@@ -25,6 +25,9 @@ class Alchemy(DriverAdapter):
     async def in_transaction(self) -> bool:
         return not _commits_at_once(self._connection)
 
+    async def origin(self) -> object:
+        return _engine_of(self._connection)
+
     def has_begun(self) -> bool:
         return bool(self._connection.in_transaction())
 
@@ -42,6 +45,9 @@ class AsyncAlchemy(DriverAdapter):
 
     async def in_transaction(self) -> bool:
         return not await self._connection.run_sync(_commits_at_once)
+
+    async def origin(self) -> object:
+        return await self._connection.run_sync(_engine_of)
 
     def has_begun(self) -> bool:
         return bool(self._connection.in_transaction())
@@ -83,6 +89,13 @@ def _connection_of(source: Any) -> Any:
             "create_engine('postgresql+psycopg://…')",
         )
     return connection
+
+
+def _engine_of(source: Any) -> object:
+    from sqlalchemy.exc import DBAPIError
+
+    with as_psycopg(DBAPIError):  # a session connects now
+        return _connection_of(source).engine
 
 
 def _run(source: Any, statement: Statement, params: Params) -> Result:

@@ -82,6 +82,9 @@ class Asyncpg(DriverAdapter):
     async def in_transaction(self) -> bool:
         return self.has_begun()
 
+    async def origin(self) -> object:
+        return getattr(self._connection, "_con", self._connection)  # a pool lends a new proxy
+
     def has_begun(self) -> bool:
         return bool(self._connection.is_in_transaction())
 

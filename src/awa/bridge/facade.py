@@ -23,6 +23,10 @@ class Facade:
         """Return a cursor with tuples, or with dicts for `dict_row`."""
         return _Cursor(self.adapter, binary=binary, named=row_factory is dict_row)
 
+    async def origin(self) -> object:
+        """Return an object that outlives this one, and always leads to the same database."""
+        return await self.adapter.origin()
+
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[None]:
         """Run a block atomically. After an error, the caller's transaction is still usable."""

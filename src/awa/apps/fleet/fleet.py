@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import (
     AsyncIterator,
+    Awaitable,
     Callable,
     Coroutine,
     Iterable,
@@ -36,6 +37,7 @@ from awa.core.checks import APP_DEFAULT
 from awa.core.db.catalog import Storage
 from awa.core.db.pool import Pool, Url
 from awa.core.db.run import Connection
+from awa.core.engine.inserting.published_cache import kinds_without_tasks, published_for
 from awa.core.errors import AwaError, NoDatabase, ValidationError, invalid_field
 from awa.core.fleet import config, nodes
 from awa.core.fleet.gather import Databases, for_each, unnamed
@@ -269,7 +271,9 @@ class Fleet(AsyncClient):
         if (member := await self._members.chosen(key, database)) is not None:
             return await member.insert(args, **options)
         used = prepare(args, check_options(options), self.tasks).options
-        return await self._members.anywhere(used, lambda member: member.insert(args, **options))
+        return await self._anywhere(
+            [args], options, used, lambda member: member.insert(args, **options)
+        )
 
     @using_draft_connection
     async def insert_many(
@@ -304,9 +308,29 @@ class Fleet(AsyncClient):
         uniform = prepare_alike(jobs, checked, self.tasks)
         prepared = [] if uniform else prepare_many(jobs, checked, self.tasks)
         used = uniform[0] if uniform else {name for job in prepared for name in job.options}
-        return await self._members.anywhere(
-            used, lambda member: member.insert_many(jobs, **options)
+        return await self._anywhere(
+            jobs, options, used, lambda member: member.insert_many(jobs, **options)
         )
+
+    async def _anywhere(
+        self,
+        jobs: Sequence[Any],
+        options: JobOptions,
+        used: Iterable[str],
+        insert: Callable[[AsyncClient], Awaitable[A]],
+    ) -> A:
+        """Insert jobs without a place. A key of their published options sends them home too."""
+        checked = check_options(options)
+        if not kinds_without_tasks(jobs, checked, self.tasks):
+            return await self._members.anywhere(used, insert)
+
+        async def unless_keyed(member: AsyncClient) -> A | None:
+            async with member.connection() as conn:
+                published = await published_for(conn, jobs, checked, self.tasks)
+            return None if published.has_keys else await insert(member)
+
+        inserted = await self._members.anywhere(used, unless_keyed)
+        return await insert(await self._home()) if inserted is None else inserted
 
     @asynccontextmanager
     async def transaction(

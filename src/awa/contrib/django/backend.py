@@ -42,6 +42,7 @@ from awa.contrib.django.results import (
 )
 from awa.core.checks import JOB_ID_MAX, MAX_ATTEMPTS_DEFAULT, check_max_attempts
 from awa.core.engine.change import get_job
+from awa.core.engine.inserting.published_cache import ONLY_OWN_OPTIONS
 from awa.core.errors import AwaError, NotFound, invalid_field
 from awa.core.job import Job
 from awa.core.options import check_task_timeout
@@ -154,7 +155,7 @@ class AwaBackend(BaseTaskBackend):
         if (eager := self._eager()) is not None:
             job = eager.run_sync("insert", call)
         else:
-            job = insert_job_sync(connections[self.database], call)
+            job = insert_job_sync(connections[self.database], call, tasks=ONLY_OWN_OPTIONS)
         result = result_of(job, task, self.alias)
         signals.task_enqueued.send(type(self), task_result=result)
         return result

@@ -17,6 +17,7 @@ from typing import Annotated, Any, Final, cast, get_args, get_origin
 
 import typer
 
+from awa.core.context import call_with
 from awa.core.db.run import Connection
 from awa.core.engine.inserting.enqueue import Inserted, enqueue_many, enqueue_one
 from awa.core.engine.inserting.published import JobByName, PublishedOptions
@@ -113,6 +114,14 @@ def enqueue(
         str | None,
         typer.Option(help="In a fleet, the key that selects the database, such as a tenant's ID."),
     ] = None,
+    job_context: Annotated[
+        str | None,
+        typer.Option(
+            "--context",
+            metavar="JSON",
+            help="The context of the jobs as a JSON object, such as their tenant, or @file.",
+        ),
+    ] = None,
     unique_by: UniqueBy = None,
     unique_state: UniqueStates = None,
     on_conflict: OnConflict = None,
@@ -128,11 +137,12 @@ def enqueue(
     }
     defaults = cast("JobOptions", {**job_options, "unique_opts": unique})
     _check(defaults)
+    values = {} if job_context is None else json_object(job_context, "--context")
     if key is not None:
         _select_database(context, key)
     require_choice(context)
     if not file:
-        job = _single_job(defaults, args)
+        job = call_with(values, _single_job, defaults, args)
         job = job._replace(explicit_options=None) if no_task_options else job
         work = partial(_enqueue_one, job=job)
         if times > 1:
@@ -146,9 +156,8 @@ def enqueue(
         with closing(CheckedJobs()) as jobs:
             began = time.monotonic()
             out = Output(as_json=options_of(context).as_json)
-            empty, stored = _read(
-                out, file, defaults, jobs, on_conflict, task_options=not no_task_options
-            )
+            read = partial(_read, task_options=not no_task_options)
+            empty, stored = call_with(values, read, out, file, defaults, jobs, on_conflict)
             read_s = time.monotonic() - began
             empty += stored.warn_first(out)
             work = partial(
@@ -239,7 +248,7 @@ async def _enqueue_one(session: Session, job: JobByName) -> None:
     published = PublishedOptions()
     async with session.connection() as conn:
         (new,) = await published.add_to(conn, [job])
-        warnings = published.warnings + await remarks.NewNames().about(conn, [new.options])
+        warnings = await remarks.NewNames().about(conn, [new.options])
         session.if_interrupted = _IN_DOUBT
         try:
             inserted = await enqueue_one(conn, new)
@@ -299,7 +308,7 @@ async def _enqueue_all(
     )
     result = {"enqueued": enqueued, "seconds": seconds, "rate_per_s": per_s, **states}
     session.out.result(
-        remarks.added(result, warnings + published.warnings),
+        remarks.added(result, warnings),
         f"Enqueued {quantity(enqueued, 'job')} in {duration(seconds)} ({rate(per_s)})"
         f"{duplicates_text}.",
     )

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from awa.core import lazy
 from awa.core.errors import NoDatabase
 from awa.core.job import Job, id_of
-from awa.core.options import JobOptions, UniqueOpts
+from awa.core.options import JobOptions, UniqueOpts, check_options
 from awa.core.tasks.draft_connections import FOR_CANCELLATIONS, refuse_unused
 from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_job_database
@@ -18,10 +18,12 @@ from awa.toolkit.fleet import in_job_database
 if TYPE_CHECKING:
     import psycopg
 
+    from awa.core.engine.inserting.published_cache import published_for
     from awa.core.engine.inserting.task_keys import publish_keys
     from awa.jobs import change
     from awa.jobs.edit import edit_job_args
 else:
+    published_for = lazy.name("awa.core.engine.inserting.published_cache", "published_for")
     publish_keys = lazy.name("awa.core.engine.inserting.task_keys", "publish_keys")
     edit_job_args = lazy.name("awa.jobs.edit", "edit_job_args")
     psycopg = lazy.module("psycopg")
@@ -144,6 +146,12 @@ class ChangingMethods(ClientBase):
         )
         async with chosen as conn:
             refuse_unused([args], FOR_CANCELLATIONS, used=conn)
+            if key is None and "key" not in (unique_opts or {}):
+                given = check_options(options)
+                published = await published_for(conn, [args], given, self.tasks)
+                unique_key = published.for_unique_keys().complete(
+                    unique_key, args, given, self.tasks
+                )
             return await change.cancel_by_unique_key(conn, unique_key, reason=reason)
 
     @in_job_database()

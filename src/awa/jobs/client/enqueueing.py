@@ -29,7 +29,8 @@ class EnqueueingMethods(ClientBase):
     async def insert(self, args: A, **options: Unpack[JobOptions]) -> Job[A]:
         """Enqueue a job.
 
-        To commit the job together with your own rows, use `transaction`.
+        To commit the job together with your own rows, use `transaction`. If this client doesn't
+        have the job's task, the job gets the options that workers have published for it.
 
         Args:
             args: The job's arguments: a dataclass, a pydantic model, or a dict together with
@@ -64,7 +65,7 @@ class EnqueueingMethods(ClientBase):
 
         Raises:
             ValidationError: If the arguments or options are invalid. Its `fields` lists the
-                problems.
+                problems. Also if the task's key is a function, and this client lacks the task.
             UniqueConflict: If another job holds the unique key. Its `job_id` identifies that job.
 
         Example:

@@ -13,7 +13,7 @@ from awa.core.checks import check_kind
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.tasks.draft_connections import FOR_LATER_JOBS, refuse_unused
 from awa.core.tasks.prepare import Call as TaskCall
-from awa.core.tasks.prepare import Draft, NewJob, prepare
+from awa.core.tasks.prepare import Draft, NewJob, check_complete, prepare, prepare_unchecked
 from awa.workflows.calls.children import NOT_DETERMINISTIC, as_children
 from awa.workflows.calls.waiting import Call
 from awa.workflows.errors import Continuing
@@ -94,12 +94,10 @@ class _OnCancel(Call[OnCancel]):
         replay = current_replay("awa.on_cancel")
         replay.has_on_cancel = True
         try:
-            self._job = prepare(draft, {}, replay.tasks)
+            self._job = prepare_unchecked(draft, {}, replay.tasks)
             refuse_unused([draft], FOR_LATER_JOBS)
-            if "unique_opts" in self._job.options:
-                raise invalid_field("unique_opts", "a conflict would lose the job")
         except ValidationError as problem:
-            remedy = "pass a draft such as refund.draft(…), without a connection or a unique key"
+            remedy = "pass a draft such as refund.draft(…), without a connection"
             replay.refuse(f"awa.on_cancel can't record its job: {problem.message}", remedy)
         super().__init__(replay, f"on_cancel:{self._job.options['kind']}")
 
@@ -117,6 +115,11 @@ class _OnCancel(Call[OnCancel]):
                 replay.changed(key, "has other arguments than when it was recorded", hint)
         if entry is None:
             (job,) = as_children(replay, [self._job], link={})
+            try:
+                check_complete(job.options)
+            except ValidationError as problem:
+                remedy = problem.hint or "correct the call"
+                replay.refuse(f"awa.on_cancel can't record its job: {problem.message}", remedy)
             replay.add(Entry(self.key, "step", value=write_job(job), function=ON_CANCEL))
         else:
             unreached.taken_over[self.key] = "a call with other arguments"

@@ -21,6 +21,7 @@ from awa.core.engine.inserting.enqueue import (
     enqueue_one,
     fits_one_statement,
 )
+from awa.core.engine.inserting.published_cache import NOTHING, published_for
 from awa.core.engine.inserting.route import Route
 from awa.core.engine.observing import metrics
 from awa.core.errors import Conflict, SchemaNotMigrated
@@ -29,7 +30,7 @@ from awa.core.options import DEFAULTS, Options
 from awa.core.states import JobState
 from awa.core.tasks.debounce import first_run_at
 from awa.core.tasks.draft_connections import FOR_INSERTS, refuse_unused
-from awa.core.tasks.prepare import Call, NewJob, arguments_of, prepare, prepare_alike, prepare_many
+from awa.core.tasks.prepare import Call, NewJob, arguments_of, prepare_many
 from awa.core.tasks.task import Tasks
 from awa.core.telemetry import tracing
 
@@ -49,8 +50,12 @@ async def insert_job(
     Raises ValidationError and UniqueConflict. The job is not inserted then.
     """
     context.refuse_in_workflow()
-    new = prepare(args, options, tasks)
     refuse_unused([args], FOR_INSERTS, used=conn)
+    # Only the calls of function tasks take a route, and they bring their options.
+    published = (
+        NOTHING if isinstance(conn, Route) else await published_for(conn, [args], options, tasks)
+    )
+    new = published.prepare(args, options, tasks)
     with tracing.producer("send", [new.options], 1) as span:
         try:
             inserted = await enqueue_one(conn, new, alone=alone)
@@ -84,13 +89,14 @@ async def insert_jobs(
     refuse_unused(inputs, FOR_INSERTS, used=conn)
     if isinstance(conn, Route):
         return await insert_prepared(conn, inputs, prepare_many(inputs, options, tasks))
+    published = await published_for(conn, inputs, options, tasks)
     try:
-        if (alike := prepare_alike(inputs, options, tasks)) is not None:
+        if (alike := published.prepare_alike(inputs, options, tasks)) is not None:
             if isinstance(inputs[0], Call):
                 inputs = [call.args for call in inputs]
             return await _insert_alike(conn, inputs, *alike, alone=alone)
         return await insert_prepared(
-            conn, inputs, prepare_many(inputs, options, tasks), alone=alone
+            conn, inputs, published.prepare_many(inputs, options, tasks), alone=alone
         )
     except SchemaNotMigrated as error:
         await citus.explain(conn, error)

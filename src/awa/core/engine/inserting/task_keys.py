@@ -12,6 +12,7 @@ from psycopg.types.json import Jsonb
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.engine.inserting.published import options_to_publish
+from awa.core.engine.inserting.published_cache import forget_published
 from awa.core.tasks.args_form import args_form
 from awa.core.tasks.parameters import parameters_of
 from awa.core.tasks.task import Task
@@ -21,6 +22,7 @@ async def publish_keys(conn: Connection, tasks: Iterable[Task[Any]]) -> None:
     """Store the options, the keys, the defaults and the parameters of tasks."""
     if keys := _keys_of(conn, tasks):
         await run.count(conn, "inserting/publish_keys", {"keys": Jsonb(keys)})
+        forget_published()
 
 
 async def declare_tasks(conn: Connection, runtime_id: UUID, tasks: Iterable[Task[Any]]) -> None:
@@ -30,6 +32,7 @@ async def declare_tasks(conn: Connection, runtime_id: UUID, tasks: Iterable[Task
         params = {"runtime": runtime_id, "version": version, "keys": Jsonb(keys)}
         await run.count(conn, "inserting/declare_tasks", params)
         await follow_workers(conn)
+        forget_published()
 
 
 async def follow_workers(conn: Connection, now: datetime | None = None) -> int:

@@ -31,3 +31,9 @@ WITH declared AS (
     ON CONFLICT (kind) DO NOTHING
 )
 UPDATE awa.runtimes r SET task_version = %(version)s WHERE r.id = %(runtime)s
+
+
+-- name: may_read_published
+-- Returns whether the role may call awa.enqueue_defaults, or null if there is no such function.
+SELECT pg_catalog.has_function_privilege(
+           pg_catalog.to_regprocedure('awa.enqueue_defaults(pg_catalog.text[])'), 'EXECUTE')
