@@ -31,7 +31,8 @@ def enqueue(request, awa, api, conn, tmp_path):
             flags = fields | {"args": json.dumps(fields["args"])}
         words = [f"--{name.replace('_', '-')}={value}" for name, value in flags.items()]
         words = [word.replace("task-options=False", "no-task-options") for word in words]
-        return (await asyncio.to_thread(awa, "--json", "enqueue", *words)).document
+        ran = await asyncio.to_thread(awa, "--json", "enqueue", *words)
+        return ran.err if ran.code else ran.document
 
     return send
 

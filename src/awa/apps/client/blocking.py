@@ -66,6 +66,10 @@ def _blocking_method(name: str, method: Callable[..., Any]) -> Callable[..., Any
             request := InsertRequest.of(self.aio, name, args, kwargs)
         ):
             return _insert(self._portal, request)
+        if name == "set_cron_job" and context.declared_scope():
+            return context.call_from_here(
+                lambda: self._portal.run(self.aio.set_cron_job(*args, **kwargs))
+            )
         return self._portal.run(getattr(self.aio, name)(*args, **kwargs))
 
     # Some frameworks unwrap a function to find out whether they have to await its result.

@@ -32,7 +32,7 @@ from awa.contrib.django.databases import (
 from awa.contrib.django.handlers import DjangoTasks
 from awa.contrib.django.registry import clients
 from awa.contrib.django.threads import has_orm_thread
-from awa.core.context import CURRENT_REPLAY
+from awa.core.context import CURRENT_REPLAY, call_from_here, declared_scope
 from awa.core.db.run import Connection
 from awa.core.job import Job
 from awa.core.tasks.draft_connections import using_draft_connection
@@ -141,7 +141,12 @@ def _for_views(
         connection: Any = kwargs.get("connection")
         if isinstance(getattr(connection, "aio", None), Transaction):  # from a blocking client
             kwargs["connection"] = connection.aio
-            return cast("T", connection._portal.run(method(client, *args, **kwargs)))
+
+            def run() -> T:
+                return cast("T", connection._portal.run(method(client, *args, **kwargs)))
+
+            keeps_scope = method.__name__ == "set_cron_job" and declared_scope()
+            return call_from_here(run) if keeps_scope else run()
         if connection is not None and method.__name__ != "signal":
             return call_on_blocking(method, client, *args, **kwargs)
         return client._connector.call_sync(method(client, *args, **kwargs), scope)
