@@ -83,7 +83,8 @@ class Asyncpg(DriverAdapter):
         return self.has_begun()
 
     async def origin(self) -> object:
-        return getattr(self._connection, "_con", self._connection)  # a pool lends a new proxy
+        # A pool lends a new proxy each time, which has no connection after its release.
+        return getattr(self._connection, "_con", self._connection) or self
 
     def has_begun(self) -> bool:
         return bool(self._connection.is_in_transaction())

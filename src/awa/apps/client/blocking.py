@@ -14,7 +14,7 @@ from functools import wraps
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Self
 
-from awa.apps.client.client import AsyncClient, call_on_blocking
+from awa.apps.client.client import TAKE_SCOPE, AsyncClient, call_on_blocking
 from awa.apps.client.workflows import signal_sync
 from awa.batch.rows import BulkPreview, Operation
 from awa.core import context, lazy
@@ -66,9 +66,9 @@ def _blocking_method(name: str, method: Callable[..., Any]) -> Callable[..., Any
             request := InsertRequest.of(self.aio, name, args, kwargs)
         ):
             return _insert(self._portal, request)
-        if name == "set_cron_job" and context.declared_scope():
+        if name in TAKE_SCOPE and context.declared_scope():
             return context.call_from_here(
-                lambda: self._portal.run(self.aio.set_cron_job(*args, **kwargs))
+                lambda: self._portal.run(getattr(self.aio, name)(*args, **kwargs))
             )
         return self._portal.run(getattr(self.aio, name)(*args, **kwargs))
 

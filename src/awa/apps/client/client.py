@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from functools import wraps
-from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Protocol, TypeVar, cast
 
 from awa.apps.client.workflows import WorkflowMethods
 from awa.batch.client.methods import BatchMethods
@@ -50,6 +50,9 @@ else:
 
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
+
+# Like inserts, these methods call the context's hooks, which may read thread-local data.
+TAKE_SCOPE: Final = ("cancel_by_unique_key", "set_cron_job")
 
 log = Log("awa.node")
 

@@ -16,7 +16,7 @@ from django.apps import apps
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from psycopg.pq import TransactionStatus as Status
 
-from awa.apps.client.client import AsyncClient, Node, call_on_blocking
+from awa.apps.client.client import TAKE_SCOPE, AsyncClient, Node, call_on_blocking
 from awa.apps.client.discovery import import_related
 from awa.apps.worker.support.options import queue_options, total_slots
 from awa.bridge import at_once
@@ -145,7 +145,7 @@ def _for_views(
             def run() -> T:
                 return cast("T", connection._portal.run(method(client, *args, **kwargs)))
 
-            keeps_scope = method.__name__ == "set_cron_job" and declared_scope()
+            keeps_scope = method.__name__ in TAKE_SCOPE and declared_scope()
             return call_from_here(run) if keeps_scope else run()
         if connection is not None and method.__name__ != "signal":
             return call_on_blocking(method, client, *args, **kwargs)

@@ -115,7 +115,7 @@ async def insert_prepared(
     is_atomic = at_once or not alone
     async with nullcontext() if is_atomic or isinstance(conn, Route) else conn.transaction():
         with tracing.producer("send", [job.options for job in prepared], len(prepared)):
-            inserted = await enqueue_many(conn, prepared)
+            inserted = await enqueue_many(conn, prepared, alone=alone and at_once)
     pairs = [(job.options, row) for job, row in zip(prepared, inserted, strict=True)]
     queues = Counter(options["queue"] for options, row in pairs if row.insertion == "inserted")
     for queue, count in queues.items():
