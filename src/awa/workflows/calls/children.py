@@ -9,7 +9,7 @@ from typing import Any, Final, Generic, NoReturn, TypeVar
 from pydantic_core import from_json, to_json
 
 from awa.core.checks import check_tags
-from awa.core.context import KEY as CONTEXT_KEY
+from awa.core.context import with_scope
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.options import Options, check_metadata
 from awa.core.tasks.prepare import NewJob
@@ -317,7 +317,10 @@ def as_children(replay: Replay, jobs: list[NewJob], *, link: Mapping[str, int]) 
     for job in jobs:
         if job.options != previous:
             previous = job.options
-            metadata = _with_context(previous.get("metadata", {}), replay.job.context)
+            own = previous.get("metadata", {})
+            metadata = with_scope(own, replay.job.metadata, whole_context=True)
+            if metadata is not own:
+                metadata = check_metadata(metadata)
             distinct.append(previous | {"metadata": {**metadata, **link}})
             if tags:
                 distinct[-1]["tags"] = check_tags([*tags, *previous.get("tags", ())])
@@ -326,19 +329,6 @@ def as_children(replay: Replay, jobs: list[NewJob], *, link: Mapping[str, int]) 
         with tracing.producer("send", distinct, len(jobs) if jobs[TRACED_MAX_CHILDREN:] else 1):
             pass
     return children
-
-
-def _with_context(metadata: Mapping[str, Any], inherited: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Add a workflow's context to a child's metadata. The values of hooks take precedence."""
-    if not inherited:
-        return metadata
-    # Outside a request, a hook usually returns None for its keys.
-    of_hooks = {
-        key: value
-        for key, value in metadata.get(CONTEXT_KEY, {}).items()
-        if value is not None or key not in inherited
-    }
-    return check_metadata({**metadata, CONTEXT_KEY: {**inherited, **of_hooks}})
 
 
 def _digest(replay: Replay, call: Child[Any], first: int, count: int) -> int:

@@ -30,6 +30,7 @@ from awa.workflows.journal import OUTCOME, RUNS_STEPS, Entry, Journal, Signal
 from awa.workflows.replay.cancelled_children import LONG_WAIT_S, warn_of_long_wait
 from awa.workflows.replay.originals import Originals, originals_of
 from awa.workflows.replay.state import Replay
+from awa.workflows.running.ancestor_keys import workflow_mark
 from awa.workflows.running.continuation import Continued
 from awa.workflows.running.runner import run_replay
 from awa.workflows.running.stand_in import fits_original
@@ -90,7 +91,8 @@ class _Attempt:
     async def run(self) -> object:
         # With these changes, the job also gets a row when it completes, and its journal lives as
         # long as that row.
-        self._note({WORKFLOW_KEY: True, AWAITS_KEY: None} | self._trace())
+        mark = workflow_mark(self._attempt.row.metadata or {})
+        self._note({WORKFLOW_KEY: mark, AWAITS_KEY: None} | self._trace())
         attempt = self._attempt
         previous = None
         args = deepcopy(self._job.args) if self.verifies else None

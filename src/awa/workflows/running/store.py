@@ -32,6 +32,7 @@ from awa.core.options import Options
 from awa.core.support.waiting import Backoff
 from awa.core.tasks.prepare import NewJob
 from awa.workflows.journal import Entry, Journal, Signal, load_journals
+from awa.workflows.running.ancestor_keys import refuse_ancestor_keys
 
 Q = TypeVar("Q")
 R = TypeVar("R")
@@ -209,6 +210,7 @@ class DatabaseStore:
 
     async def record(self, owner: Owner, entries: Sequence[Entry]) -> int | None:
         """Add entries and their children, all or none. Raises Conflict if the attempt has ended."""
+        await refuse_ancestor_keys(self._pool, owner.job_id, entries)
         jobs = [job for entry in entries for job in entry.jobs]
         if len(jobs) > BATCH_MAX_CHILDREN or (weight := _weight(entries)) > 1:
             async with connection(self._pool) as conn, conn.transaction():
