@@ -144,14 +144,27 @@ async def test_last_schedule_of_a_program_is_retired_when_it_declares_none(
     assert await cron.retire_unused(conn) == 1
 
 
-async def test_schedule_declared_after_its_retirement_does_not_catch_up(conn: Conn) -> None:
-    await declare(conn, missed="catch_up")
+@pytest.mark.parametrize(
+    ("missed", "expr", "kind", "expected"),
+    [
+        ("coalesce", "*/5 * * * *", "tick", [15]),
+        ("catch_up", "*/5 * * * *", "tick", [5, 10, 15]),
+        ("catch_up", "*/10 * * * *", "tick", []),
+        ("catch_up", "*/5 * * * *", "other", []),
+    ],
+)
+async def test_retired_schedule_catches_up_if_it_returns_with_its_times_and_kind(
+    conn: Conn, missed: str, expr: str, kind: str, expected: list[int]
+) -> None:
+    await declare(conn, missed=missed)
     await runtimes.register(conn, uuid4(), ["worker"], {}, app="shop", schedules=[])
+    assert await cron.retire_unused(conn) == 1
+    schedule = make_schedule("tick", expr, {"n": 1}, missed=missed, options={"kind": kind})
+    entries = await cron.declare(conn, "shop", [schedule])
+    await runtimes.register(conn, uuid4(), ["worker"], {}, app="shop", schedules=entries)
     await cron.retire_unused(conn)
-    schedule = make_schedule("tick", "*/5 * * * *", {}, options={"kind": "tick"})
-    before = await cron.get(conn, "tick")
-    await cron.declare(conn, "shop", [schedule])
-    assert (await cron.get(conn, "tick"))["next_fire_at"] > before["now"]
+    await cron.fire_due(conn, minutes(16)[0])
+    assert await ticks(conn) == minutes(*expected)
 
 
 async def test_broken_schedule_stops_with_its_error_and_delays_no_other(conn: Conn) -> None:

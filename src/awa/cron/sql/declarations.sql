@@ -82,8 +82,8 @@ END $$;
 -- bound: waits up to 1 s for the schedule's row
 -- params: name; its version as the caller read it; app and version of the declaration; its first
 --         tick from now on
--- The schedule keeps its pause and its history, and its next tick if the times are unchanged. After
--- a retirement it starts again, without the missed ticks.
+-- The schedule keeps its pause and its history, and its next tick if the times are unchanged. So a
+-- retired schedule catches up, as after an outage, unless its name now belongs to another kind.
 CREATE OR REPLACE FUNCTION awa.use_declaration(p_name text, p_seen text, p_app text, p_version text,
                                                p_next timestamptz) RETURNS boolean
 LANGUAGE plpgsql VOLATILE SET lock_timeout = '1s' AS $$
@@ -107,7 +107,7 @@ BEGIN
            next_fire_at = awa.unless_after(
                CASE WHEN (c.cron_expr, c.every_s, c.timezone, c.start_at) IS NOT DISTINCT FROM
                          (chosen.cron_expr, chosen.every_s, chosen.timezone, chosen.start_at)
-                     AND c.retired_at IS NULL
+                     AND (c.retired_at IS NULL OR c.options -> 'kind' = chosen.options -> 'kind')
                     THEN coalesce(c.next_fire_at, p_next) ELSE p_next END, chosen.end_at)
      WHERE c.name = p_name;
     RETURN true;
