@@ -1,6 +1,7 @@
 """Expressions as people write them: shorthands, zones, intervals, and warnings."""
 
 import random
+import re
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
@@ -51,17 +52,6 @@ def test_usual_forms_are_accepted_without_a_warning(written, stored, zone):
 @pytest.mark.parametrize(
     ("expression", "remedy"),
     [
-        ("*/90 * * * *", "timedelta(minutes=90)"),
-        ("0/360 * * * *", "timedelta(minutes=360)"),
-        ("*/45 * * * *", "minute 0, 45"),
-        ("0 */48 * * *", "timedelta(hours=48)"),
-        ("0 9-17/12 * * *", "only hour 9"),
-        ("0 0 */30 * *", "timedelta(days=30)"),
-        ("0 0 1 */18 *", "list the months"),
-        ("0 0 * * */14", "timedelta(days=14)"),
-        ("*/120 * * * * *", "timedelta(seconds=120)"),
-        ("* * * * * */15", "'*/15 * * * * *'"),
-        ("* * * * * */5", "'*/5 * * * * *'"),
         ("*/7 * * * *", "timedelta(minutes=7)"),
         ("0 */5 * * *", "timedelta(hours=5)"),
         ("0 0 */7 * *", "timedelta(days=7)"),
@@ -153,3 +143,45 @@ async def test_interval_is_fired_and_listed(conn, missed, jobs):
     assert row["description"] == "Every 1 hour 30 minutes"
     await cron.pause(conn, "s")
     assert (await cron.resume(conn, "s"))["next_fire_at"].timestamp() % 5400 == 0
+
+
+@pytest.mark.parametrize(
+    ("expression", "remedy"),
+    [
+        ("*/90 * * * *", "timedelta(minutes=90)"),
+        ("0/360 * * * *", "timedelta(minutes=360)"),
+        ("*/45 * * * *", "minute 0, 45"),
+        ("0 */48 * * *", "timedelta(hours=48)"),
+        ("0 9-17/12 * * *", "only hour 9"),
+        ("0 0 */30 * *", "timedelta(days=30)"),
+        ("0 0 1 */18 *", "list the months"),
+        ("0 0 * * */14", "timedelta(days=14)"),
+        ("*/120 * * * * *", "timedelta(seconds=120)"),
+        ("* * * * * */15", "'*/15 * * * * *'"),
+        ("* * * * * */5", "'*/5 * * * * *'"),
+        ("0 0 */90 * MON", "timedelta(days=90)"),
+    ],
+)
+async def test_new_schedule_with_a_step_that_does_not_fit_twice_is_refused(
+    client, expression, remedy
+):
+    with pytest.raises(awa.ValidationError, match=re.escape(remedy)):
+        await client.set_cron_job("dynamic", expression, {}, kind="k")
+    client.periodic("declared", expression, {}, kind="k")
+    with pytest.raises(awa.ValidationError, match=re.escape(remedy)):
+        await client.start(["default"])
+    assert await client.list_cron_jobs(retired=True) == []
+
+
+async def test_stored_schedule_keeps_a_long_step_but_gets_no_new_one(conn, client):
+    await cron.declare(conn, "shop", [declared("@hourly")])
+    await client.set_cron_job("dynamic", "@hourly", {}, kind="k")
+    await conn.execute("UPDATE awa.cron_jobs SET cron_expr = '*/90 * * * *'")
+    await cron.declare(conn, "shop", [declared("*/90 * * * *", priority=1)])
+    await client.set_cron_job("dynamic", "*/90 * * * *", {}, kind="k", priority=1)
+    with pytest.raises(awa.ValidationError):
+        await cron.declare(conn, "shop", [declared("*/100 * * * *")])
+    with pytest.raises(awa.ValidationError):
+        await client.set_cron_job("dynamic", "*/100 * * * *", {}, kind="k")
+    assert [one["priority"] for one in await client.list_cron_jobs()] == [1, 1]
+    assert await cron.fire_due(conn, datetime.now(UTC) + timedelta(hours=1)) == 2

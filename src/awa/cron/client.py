@@ -14,6 +14,7 @@ from awa.core.fleet.gather import as_only
 from awa.core.job import Job
 from awa.core.options import JobOptions
 from awa.core.support.caller import warn
+from awa.core.tasks.draft_connections import FOR_SCHEDULES, refuse_unused
 from awa.cron.schedule import Missed, Schedule, make_schedule
 from awa.toolkit.client import ClientBase
 
@@ -74,8 +75,8 @@ class CronMethods(ClientBase):
             name: The schedule's name.
             cron_expr: A cron expression with five fields (minute, hour, day, month, weekday), or
                 six with seconds first. It can also be a shorthand such as "@daily", or a timedelta
-                for a fixed interval. A misleading expression such as `*/90 * * * *`, which doesn't
-                run every 90 minutes, causes a `UserWarning`.
+                for a fixed interval. `client.start` refuses a new schedule with a step that doesn't
+                fit twice into its field: `*/90 * * * *` wouldn't run every 90 minutes.
             args_type: The job to enqueue: a draft such as `send_report.draft(7)`, or arguments as
                 in `insert`. Alternatively, pass their class here and the arguments in `args`.
             args: The job's arguments, if `args_type` is their class.
@@ -109,8 +110,10 @@ class CronMethods(ClientBase):
             start=start,
             end=end,
             tasks=self.tasks,
+            is_declared=True,
             options=options,
         )
+        refuse_unused([job_args], FOR_SCHEDULES)
         if name in self.schedules:
             raise Conflict(
                 f"there is a schedule {name!r} already", hint="give one of them another name"
@@ -142,12 +145,15 @@ class CronMethods(ClientBase):
         `remove_cron_job` is called. The maintenance leader enqueues its jobs. Replacing a paused
         schedule doesn't resume it.
 
+        Its jobs get the scope of this call, such as its tenant: see `before_enqueue`. If a call
+        without a scope replaces the schedule, the stored scope stays.
+
         Args:
             name: The schedule's name.
             cron_expr: A cron expression with five fields (minute, hour, day, month, weekday), or
                 six with seconds first. It can also be a shorthand such as "@daily", or a timedelta
-                for a fixed interval. A misleading expression such as `*/90 * * * *`, which doesn't
-                run every 90 minutes, causes a `UserWarning`.
+                for a fixed interval. A new step that doesn't fit twice into its field is refused:
+                `*/90 * * * *` wouldn't run every 90 minutes.
             args: The job's arguments, as in `insert`.
             timezone: The time zone of the expression, as a name such as "Europe/Berlin" or a
                 `ZoneInfo`.
@@ -159,7 +165,8 @@ class CronMethods(ClientBase):
                 The actual delay is derived from the name, so it is the same for every run. Use it
                 to spread out schedules that share an expression.
             connection: Make the change in this transaction: an `awa.Transaction`, or a connection
-                or session that `awa.bridge` accepts.
+                or session that `awa.bridge` accepts. A draft that names a connection needs the same
+                one here.
             key: In a fleet, the key that selects the database. It is ignored with `connection`.
             database: In a fleet, the name of the database. It can't be combined with `connection`.
             **options: The options of each job, as in `insert`: `kind`, `queue`, `priority`,
@@ -198,11 +205,14 @@ class CronMethods(ClientBase):
             raise dynamic.declared_in_code(name, self.app)
         for pitfall in schedule.pitfalls():
             warn(UserWarning(f"the expression {cron_expr!r} of a schedule: {pitfall}"))
+        schedule = dynamic.with_published_options(schedule, args, options, self.tasks)
         if connection is None:
+            refuse_unused([args], FOR_SCHEDULES)
             return await self._place_schedule(schedule, key, database)
         if database is not None:
             raise invalid_field("database", "can't be combined with connection")
         async with self._callers_connection(connection) as conn:
+            refuse_unused([args], FOR_SCHEDULES, used=conn)
             return await dynamic.store(conn, schedule)
 
     async def _place_schedule(

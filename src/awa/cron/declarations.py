@@ -18,6 +18,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError, Conflict, ValidationError
 from awa.core.logs import Log
 from awa.cron.expression import interval_s, interval_text
+from awa.cron.pitfalls import long_step
 from awa.cron.schedule import Schedule
 from awa.cron.ticks import Bounds, next_tick
 
@@ -52,6 +53,8 @@ async def declare(conn: Connection, app: str, schedules: Iterable[Schedule]) -> 
         # Sorted, so that programs that start at the same time can't deadlock.
         for schedule in sorted(schedules, key=lambda declared: declared.name):
             params = _declaration(schedule, app, now)
+            if long_step(schedule.cron_expr):
+                schedule.check_steps(is_stored=await run.value(conn, "cron/has_times", params))
             name = await run.value(conn, "awa.declare_schedule", params)
             if name is None:
                 raise Conflict(

@@ -14,9 +14,13 @@ import orjson
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine.inserting.published import JobByName, PublishedOptions
+from awa.core.engine.inserting.published_cache import published_for
 from awa.core.errors import Conflict, ValidationError
 from awa.core.fleet.gather import Databases, gather
+from awa.core.options import JobOptions, check_options
 from awa.core.query.advising import remarks
+from awa.core.tasks.prepare import NewJob
+from awa.core.tasks.task import Tasks
 from awa.cron import service
 from awa.cron.declarations import columns_of, expression_of
 from awa.cron.schedule import DYNAMIC_APP, Missed, Schedule
@@ -28,8 +32,13 @@ STORE_MAX_ROUNDS: Final = 100
 DUE_MAX_TICKS: Final = 10_000
 
 
-async def store(conn: Connection, schedule: Schedule) -> CronJob:
-    """Create or replace a schedule. Raises Conflict if a program declares its name."""
+async def store(conn: Connection, schedule: Schedule, *, is_moved: bool = False) -> CronJob:
+    """Create or replace a schedule. Raises Conflict if a program declares its name.
+
+    A schedule that `is_moved` has had this expression in another database.
+    """
+    if schedule.complete_job:
+        schedule = replace(schedule, job=await schedule.complete_job(conn, schedule.job))
     columns = columns_of(schedule) | {
         **schedule.bounds._asdict(),
         "name": schedule.name,
@@ -38,6 +47,7 @@ async def store(conn: Connection, schedule: Schedule) -> CronJob:
     }
     for repeats in range(STORE_MAX_ROUNDS):
         current = await _stored_times(conn, schedule.name)
+        schedule.check_steps(is_stored=is_moved or current["cron_expr"] == schedule.cron_expr)
         has_new_times = any(current[n] != columns[n] for n in ("cron_expr", "every_s", "timezone"))
         params = columns | {
             "next": schedule.first_tick(current["now"]),
@@ -51,6 +61,19 @@ async def store(conn: Connection, schedule: Schedule) -> CronJob:
     raise Conflict(f"others keep changing the schedule {schedule.name!r}", hint="set it again")
 
 
+def with_published_options(
+    schedule: Schedule, args: object, options: JobOptions, tasks: Tasks
+) -> Schedule:
+    """Return a schedule that gets its task's published options, if `tasks` lacks the task."""
+    given = check_options(options)
+
+    async def complete_job(conn: Connection, job: NewJob) -> NewJob:
+        published = await published_for(conn, [args], given, tasks)
+        return published.complete(job, args, given, tasks)
+
+    return replace(schedule, complete_job=complete_job)
+
+
 @takes_target()
 async def store_by_kind(
     conn: Connection, schedule: Schedule, overrides: Mapping[str, Any]
@@ -58,7 +81,7 @@ async def store_by_kind(
     """Store a schedule with its task's published options, unless `overrides` replaces them."""
     published = PublishedOptions()
     (job,) = await published.add_to(conn, [JobByName(*schedule.job, tuple(overrides))])
-    warnings = published.warnings + await remarks.NewNames().about(conn, [job.options])
+    warnings = await remarks.NewNames().about(conn, [job.options])
     schedule = replace(schedule, job=job)
     warnings += [f"Check the schedule: {pitfall}." for pitfall in schedule.pitfalls()]
     stored = await store(conn, schedule)
@@ -84,8 +107,9 @@ async def store_in_fleet(
     if chosen is None and not holders:
         outcome.check_all("the schedule may be there; pass its key, or repeat the call later")
     chosen = chosen or next(iter(holders), home)
+    is_moved = any(row["cron_expr"] == schedule.cron_expr for row in outcome.results.values())
     async with databases[chosen]() as conn:
-        stored = await store(conn, schedule)
+        stored = await store(conn, schedule, is_moved=is_moved)
     if others := {name: databases[name] for name in holders if name != chosen}:
         params = {"name": schedule.name, "reason": f"moved to the database {chosen}"}
         removal = await gather(others, lambda _, c: run.value(c, "awa.unset_schedule", params))

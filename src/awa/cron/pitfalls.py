@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, NamedTuple
 
 from awa.cron.expression import Field, fields_of, interval_s
 
@@ -10,24 +10,51 @@ _STEP: Final = re.compile(r"(?P<start>\*|\w+)(?:-(?P<end>\w+))?/(?P<step>[0-9]+)
 _WEEKS: Final = ("1-7", "8-14", "15-21", "22-28")
 
 
-def pitfalls(expression: str) -> Iterator[str]:
-    """Yield a sentence with the remedy for each pitfall of an expression in the standard form."""
+class _Step(NamedTuple):
+    """A step that gives uneven gaps, with a sentence that names the remedy."""
+
+    sentence: str
+    is_too_long: bool
+
+
+def long_step(expression: str) -> str | None:
+    """Return a sentence with the remedy if a step doesn't fit twice into its field, as */90."""
     if interval_s(expression) is not None:
+        return None
+    fields = fields_of(expression)
+    step = next((step for step in _uneven_steps(fields) if step.is_too_long), None)
+    return step and (_about_seconds(expression) or step.sentence)
+
+
+def pitfalls(expression: str) -> Iterator[str]:
+    """Yield a sentence with the remedy for each pitfall, unless `long_step` has a greater one."""
+    if interval_s(expression) is not None or long_step(expression):
+        return
+    if sentence := _about_seconds(expression):
+        yield sentence
         return
     fields = fields_of(expression)
-    parts = [part for _, part in fields]
-    if len(parts) == 6 and parts[-1].startswith(("*/", "0/")) and parts[-1] != "*/1":
-        moved = " ".join([parts[-1], *parts[:-1]])
-        yield f"the last of six fields is the weekday; if it is meant as seconds, write {moved!r}"
-        return
-    *_, day, _month, weekday = parts
+    *_, day, _month, weekday = expression.split()
     if not {day, weekday} & {"*", "*/1"} and not weekday.startswith("+"):
         yield from _about_days(day, weekday)
         fields = [(field, part) for field, part in fields if field.unit not in ("day", "weekday")]
+    yield from (step.sentence for step in _uneven_steps(fields))
+
+
+def _about_seconds(expression: str) -> str | None:
+    """Return a sentence if the seconds seem to come last, as they do in some other schedulers."""
+    *others, last = expression.split()
+    if len(others) != 5 or not last.startswith(("*/", "0/")) or last == "*/1":
+        return None
+    moved = " ".join([last, *others])
+    return f"the last of six fields is the weekday; if it is meant as seconds, write {moved!r}"
+
+
+def _uneven_steps(fields: list[tuple[Field, str]]) -> Iterator[_Step]:
     for field, part in fields:
-        for term in part.split(","):
-            if (step := _STEP.fullmatch(term)) and (sentence := _about_step(field, step)):
-                yield sentence
+        for term in part.removeprefix("+").split(","):
+            if (parsed := _STEP.fullmatch(term)) and (step := _about_step(field, parsed)):
+                yield step
 
 
 def _about_days(day: str, weekday: str) -> Iterator[str]:
@@ -50,8 +77,8 @@ def _about_days(day: str, weekday: str) -> Iterator[str]:
         )
 
 
-def _about_step(field: Field, term: re.Match[str]) -> str | None:
-    """Return a sentence if a step gives uneven gaps: minute */45 starts again at each hour."""
+def _about_step(field: Field, term: re.Match[str]) -> _Step | None:
+    """Describe a step if it gives uneven gaps: minute */45 starts again at each hour."""
     step = int(term["step"])
     last = field.first + field.size - 1
     start = field.first if term["start"] == "*" else field.number(term["start"])
@@ -70,7 +97,8 @@ def _about_step(field: Field, term: re.Match[str]) -> str | None:
         return None
     unit = "day" if field.unit == "weekday" else field.unit
     remedy = "list the months" if unit == "month" else f"pass timedelta({unit}s={step})"
-    return (
+    sentence = (
         f"{term[0]} doesn't mean every {step} {unit}s, but only {field.unit} "
         f"{', '.join(map(str, values or [start]))}; for even gaps, {remedy} instead"
     )
+    return _Step(sentence, is_too_long=bool(too_large) or 2 * step > field.size)

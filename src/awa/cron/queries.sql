@@ -75,6 +75,15 @@ DELETE FROM awa.cron_declarations unused
         LIMIT %(max_rows)s FOR UPDATE SKIP LOCKED)
 
 
+-- name: has_times
+-- Returns whether a schedule has this expression, or has recently been declared with it.
+-- index: cron_jobs and cron_declarations primary keys
+-- params: name, own_name (see awa.declare_schedule), cron_expr
+SELECT EXISTS (SELECT FROM (SELECT c.name, c.cron_expr FROM awa.cron_jobs c
+                            UNION ALL SELECT d.name, d.cron_expr FROM awa.cron_declarations d) s
+                WHERE s.name IN (%(name)s, %(own_name)s) AND s.cron_expr = %(cron_expr)s)
+
+
 -- name: list
 -- Returns a page of schedules by name, with the state of their last job.
 -- index: cron_jobs primary key; one look-up per job

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextvars import Context
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
+from functools import partial
 from typing import Any, Final, cast
 from zoneinfo import ZoneInfo
 
@@ -15,20 +17,22 @@ from awa.core import context
 from awa.core.checks import check_member, check_queue
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, invalid_fields
 from awa.core.job import ENQUEUED_BY_KEY
+from awa.core.logs import Log
 from awa.core.options import EXPIRES_KEY, JobOptions, check_options
-from awa.core.tasks.draft_connections import FOR_SCHEDULES, warn_of_unused
 from awa.core.tasks.prepare import NewJob, prepare
 from awa.core.tasks.task import Tasks
 from awa.core.units.formatting import quantity
 from awa.core.units.times import InvalidTime, read_time
 from awa.cron.expression import BOTH_DAYS, interval_parts, interval_s, is_timezone, read_expression
-from awa.cron.pitfalls import pitfalls
+from awa.cron.pitfalls import long_step, pitfalls
 from awa.cron.ticks import EPOCH, UNBOUNDED, Bounds, next_tick
 
 # The value of `app` for dynamic schedules, which no program declares.
 DYNAMIC_APP: Final = ""
 JITTER_MAX_S: Final = 7 * 24 * 3600
 BOUND_MAX: Final = datetime(9000, 1, 1, tzinfo=UTC)  # so that the ticks after it are valid dates
+
+log = Log("awa")
 
 
 class Missed(StrEnum):
@@ -51,10 +55,20 @@ class Schedule:
     job: NewJob
     jitter_s: int = 0
     bounds: Bounds = UNBOUNDED
+    complete_job: Callable[[Any, NewJob], Awaitable[NewJob]] | None = None
+    """Adds options to the job, with a connection to the database that stores the schedule."""
 
     def first_tick(self, after: datetime) -> datetime | None:
         """Return the next tick, or None if the schedule has ended."""
         return next_tick(self.cron_expr, self.timezone, after, self.bounds)
+
+    def check_steps(self, *, is_stored: bool) -> None:
+        """Raise ValidationError for a step such as */90, unless the schedule has it already."""
+        if (sentence := long_step(self.cron_expr)) is None:
+            return
+        if not is_stored:
+            raise invalid_field("cron_expr", f"in the schedule {self.name!r}, {sentence}")
+        log.warning("the schedule %s keeps its stored times, but %s", self.name, sentence)
 
     def pitfalls(self) -> Iterator[str]:
         """Yield a sentence with the remedy for each part that doesn't mean what it seems to."""
@@ -77,9 +91,13 @@ def make_schedule(
     start: object = None,
     end: object = None,
     tasks: Tasks | None = None,
+    is_declared: bool = False,
     options: Mapping[str, Any],
 ) -> Schedule:
-    """Check a schedule. Raises ValidationError with all invalid fields."""
+    """Check a schedule. Raises ValidationError with all invalid fields.
+
+    A dynamic schedule keeps the scope of the call, and a declared one has none.
+    """
     problems: list[FieldProblem] = []
     for check in (
         lambda: check_schedule_name(name),
@@ -97,16 +115,23 @@ def make_schedule(
     if problems:
         raise invalid_fields("schedule", problems)
     expression, zone = _times(cron_expr, check_timezone(timezone))
-    # Use an empty context, because a schedule's jobs don't belong to the current request.
-    job = context.call_with({}, prepare, args, check_options(cast("JobOptions", options)), tasks)
+    new_job = partial(prepare, args, check_options(cast("JobOptions", options)), tasks)
+    if is_declared:  # even if a handler imports the declaration
+        job = Context().run(context.call_with, {}, new_job)
+    else:
+        values = context.current() if context.declared_scope() else {}
+        job = _with_scope_only(context.call_with(values, new_job))
+        if "unique_opts" in job.options and context.declared_scope() is None:
+            context.require_scope(
+                {context.KEY: context.current()} | job.options.get("metadata", {})
+            )
     _refuse_per_job(job.options)  # a draft brings its own options
-    warn_of_unused([args], FOR_SCHEDULES)
     return Schedule(
         name=check_schedule_name(name),
         cron_expr=expression,
         timezone=zone,
         missed=check_member(missed, "missed", Missed),
-        job=_without_parent(job),
+        job=job,
         jitter_s=_check_jitter(jitter),
         bounds=_check_bounds(start, end),
     )
@@ -200,12 +225,12 @@ def _check_bound(value: object, field: str) -> datetime | None:
     return moment.astimezone(UTC)
 
 
-def _without_parent(job: NewJob) -> NewJob:
-    """Drop the link to the handler that sets the schedule, which doesn't enqueue its jobs."""
-    if ENQUEUED_BY_KEY not in job.options.get("metadata", {}):
-        return job
+def _with_scope_only(job: NewJob) -> NewJob:
+    """Drop the link to the calling handler and the rest of the context, such as a request ID."""
     options = dict(job.options)
-    metadata = {k: v for k, v in options.pop("metadata").items() if k != ENQUEUED_BY_KEY}
+    metadata = {k: v for k, v in options.pop("metadata", {}).items() if k != ENQUEUED_BY_KEY}
+    if context.SCOPE_KEY in metadata:
+        metadata = context.only_scope(metadata)
     return job._replace(options=options | ({"metadata": metadata} if metadata else {}))
 
 

@@ -33,7 +33,8 @@ END $$;
 -- params: the columns; the first tick from now on; next_fire_at and declared_at as the caller read
 --         them; the ticks of the stored times that were due then (null: not computed); bounds
 -- If the times change, the due ticks are enqueued here, because nobody could compute them later.
--- A new end alone keeps the next tick.
+-- A new end alone keeps the next tick. A call without a scope, such as an operator's, keeps the
+-- stored scope.
 CREATE OR REPLACE FUNCTION awa.set_schedule(
     p_name text, p_cron_expr text, p_every_s int, p_timezone text, p_missed text, p_jitter_s int,
     p_args text, p_options text, p_next timestamptz, p_seen_next timestamptz,
@@ -43,6 +44,7 @@ LANGUAGE plpgsql VOLATILE SECURITY DEFINER AS $$
 DECLARE
     own_offset_s constant int := ('x' || left(encode(sha256(convert_to(p_name, 'UTF8')), 'hex'), 7)
                                  )::bit(28)::int % greatest(p_jitter_s, 1);
+    new_options jsonb := p_options;
     stored awa.cron_jobs;
     has_new_times boolean;
 BEGIN
@@ -61,10 +63,15 @@ BEGIN
                                            IS DISTINCT FROM (p_seen_next, p_seen_declared)) THEN
         RETURN NULL;
     END IF;
+    IF awa.scope_of(new_options -> 'metadata') IS NULL
+       AND awa.scope_of(stored.options -> 'metadata') IS NOT NULL THEN
+        new_options['metadata'] := coalesce(new_options -> 'metadata', '{}') || awa.only_keys(
+            stored.options -> 'metadata', '{_awa_context,_awa_scope}');
+    END IF;
     UPDATE awa.cron_jobs c
        SET cron_expr = p_cron_expr, every_s = p_every_s, timezone = p_timezone, missed = p_missed,
            jitter_s = p_jitter_s, offset_s = own_offset_s, args = p_args::json,
-           options = p_options::jsonb, declared_at = clock_timestamp(), last_error = NULL,
+           options = new_options, declared_at = clock_timestamp(), last_error = NULL,
            retired_at = NULL,  -- early releases stored the pause in a fleet as a retirement
            start_at = p_start, end_at = p_end,
            recorded_since = CASE WHEN has_new_times THEN clock_timestamp()
@@ -74,7 +81,7 @@ BEGIN
      WHERE c.name = p_name
        AND (has_new_times OR c.last_error IS NOT NULL
             OR (c.missed, c.jitter_s, c.args::text, c.options, c.end_at)
-               IS DISTINCT FROM (p_missed, p_jitter_s, p_args, p_options::jsonb, p_end));
+               IS DISTINCT FROM (p_missed, p_jitter_s, p_args, new_options, p_end));
     p_due := ARRAY(SELECT DISTINCT coalesce(awa.unless_after(t, stored.end_at), stored.next_fire_at)
                      FROM unnest(p_due) t ORDER BY 1);
     IF has_new_times AND p_due <> '{}' AND stored.paused_at IS NULL THEN

@@ -67,7 +67,7 @@ BEGIN
     IF options -> 'unique_opts' ->> 'on_conflict' = 'replace' THEN
         job_id := awa.unique_holder(options ->> 'kind', p_schedule.args,
                                     coalesce(options ->> 'queue', 'default'),
-                                    options -> 'unique_opts', p_tick);
+                                    options -> 'unique_opts', p_tick, options -> 'metadata');
         outcome := 'conflict';
         IF job_id IS NOT NULL THEN RETURN; END IF;
     END IF;
