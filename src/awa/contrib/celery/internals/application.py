@@ -21,7 +21,7 @@ from awa.contrib.celery import effects
 from awa.contrib.celery.database import close_old_connections, is_ours
 from awa.contrib.celery.effects import JOIN_CHORD, RetryChange
 from awa.contrib.celery.internals import last_part
-from awa.contrib.celery.internals.beat import Beat
+from awa.contrib.celery.internals.beat import Beat, name_of
 from awa.contrib.celery.internals.control import TASK_ATTRIBUTES
 from awa.contrib.celery.internals.differences import differences, obstacles
 from awa.contrib.celery.internals.names import named_arguments
@@ -59,7 +59,7 @@ class Application(Tracer):
     """
 
     def __init__(self, app: Any, worker: Any = None) -> None:
-        self.name = str(checked_application(app).main or "celery")
+        self.name = name_of(checked_application(app))
         if not is_ours(app.conf.broker_read_url):
             raise invalid_field(
                 "broker_url",

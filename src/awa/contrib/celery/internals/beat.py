@@ -1,27 +1,37 @@
-"""Put `beat_schedule` on Awa's scheduler, and publish each tick with the code of Celery's beat."""
+"""Put `beat_schedule` on Awa's scheduler, and publish each tick with the code of Celery's beat.
+
+If `celery beat` runs as well, the scheduler that advances the stored schedule first has the tick.
+"""
 
 from __future__ import annotations
 
 import json
 import os
 from collections.abc import Iterator
-from datetime import UTC, timedelta
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
 from celery import schedules
 from celery.beat import Scheduler
 
+from awa.contrib.celery.database import database_of, is_ours
 from awa.contrib.celery.internals.transport import parameters_of
 from awa.contrib.celery.messages import KEY, TICK, Parameters
-from awa.core.errors import ValidationError, invalid_field, nearest
-from awa.cron.expression import is_timezone
+from awa.core.db import run
+from awa.core.errors import SchemaNotMigrated, ValidationError, invalid_field, nearest
+from awa.cron.declarations import EVERY_SECOND
+from awa.cron.expression import interval_s, is_timezone, read_expression
 from awa.cron.schedule import Schedule, make_schedule
+from awa.cron.ticks import latest_tick, next_tick
 
 # The kind of a tick whose task belongs to another application.
 SEND_TASK: Final = "celery.send_task"
 _DEFAULT_SCHEDULER: Final = "celery.beat:PersistentScheduler"
 _USE_BEAT: Final = "use `celery beat`"
+_apply_async: Final = Scheduler.apply_async
 
 
 class Beat:
@@ -36,6 +46,8 @@ class Beat:
 
     def schedules(self, queue: str) -> Iterator[Schedule]:
         """Yield a schedule for each entry. Its jobs wait in `queue` until they are published."""
+        # `celery beat` knows only Celery's name of the application, which a native client replaces.
+        owner = {} if queue == f"{name_of(self._app)}.beat" else {"app": name_of(self._app)}
         self.notes.clear()
         for name, entry in self._declared().items():
             if (problem := _unsupported(entry.schedule)) is not None:
@@ -56,7 +68,8 @@ class Beat:
                     _times(entry.schedule),
                     _shown_args(task, entry),
                     timezone=_zone(entry.schedule) or "UTC",
-                    options={"kind": kind, "queue": queue, "metadata": {KEY: {TICK: name}}},
+                    is_declared=True,
+                    options={"kind": kind, "queue": queue, "metadata": {KEY: {TICK: name} | owner}},
                 )
             except ValidationError as invalid:
                 raise invalid_field(f"beat_schedule[{name!r}]", invalid.message) from invalid
@@ -67,7 +80,7 @@ class Beat:
 
     def publish(self, name: str) -> None:
         """Publish the task of an entry. Raises SchedulingError."""
-        self._scheduler.apply_async(self._entries[name], advance=False)
+        _apply_async(self._scheduler, self._entries[name], advance=False)
 
     def _declared(self) -> dict[str, Any]:
         conf = self._app.conf
@@ -81,6 +94,51 @@ class Beat:
         if self._with_cleanup and conf.result_backend:
             scheduler.install_default_entries(scheduler.schedule)
         return dict(scheduler.schedule)
+
+
+def name_of(app: Any) -> str:
+    """Return the name of a Celery application."""
+    return str(app.main or "celery")
+
+
+@cache
+def share_ticks() -> None:
+    """Make every scheduler of `celery beat` leave out the ticks that Awa's scheduler enqueues."""
+    Scheduler.apply_async = _apply_once
+
+
+def _apply_once(
+    scheduler: Any, entry: Any, producer: Any = None, advance: bool = True, **options: Any
+) -> Any:
+    app = scheduler.app
+    if not is_ours(app.conf.broker_write_url) or _take_tick(app, entry):
+        return _apply_async(scheduler, entry, producer, advance, **options)
+    if advance:
+        scheduler.reserve(entry)
+    return None
+
+
+def _take_tick(app: Any, entry: Any) -> bool:
+    """Return whether `celery beat` publishes the entry that is due by its own clock."""
+    params: dict[str, Any] = {"app": name_of(app), "entry": entry.name, "task": entry.task}
+    params |= dict.fromkeys(("cron_expr", "every_s", "timezone", "tick", "next"))
+    with suppress(ValidationError):  # Awa's scheduler has no such times either
+        if _unsupported(entry.schedule) is None:
+            times = read_expression(_times(entry.schedule)).text
+            zone = _zone(entry.schedule) or "UTC"
+            now = datetime.now(UTC)
+            params |= {
+                "cron_expr": EVERY_SECOND if interval_s(times) else times,
+                "every_s": interval_s(times),
+                "timezone": zone,
+                "tick": latest_tick(times, zone, now),
+                "next": next_tick(times, zone, now),
+            }
+    database = database_of(app.conf.broker_write_url)
+    try:
+        return bool(database.call(lambda conn: run.value(conn, "awa.celery_take_tick", params)))
+    except SchemaNotMigrated:  # a producer doesn't wait for `awa migrate`
+        return True
 
 
 def _unsupported(schedule: Any) -> str | None:

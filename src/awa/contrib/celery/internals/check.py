@@ -74,8 +74,7 @@ def _load(name: str) -> Any:
 def _of_schedules(app: Any) -> Iterator[str]:
     beat = Beat(app, with_cleanup=False)  # that entry depends on the backend, which may connect
     try:
-        if list(beat.schedules("check")):
-            yield "the workers run beat_schedule, so stop `celery beat`"
+        list(beat.schedules("check"))
     except ValidationError as problem:
         yield f"the worker doesn't start: {problem.message}"
     yield from beat.notes

@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import math
 import re
+import sys
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext, suppress
@@ -81,6 +82,12 @@ def _take_over(sender: Any = None, **_: Any) -> None:
             steps = symbol_by_name("awa.contrib.celery.command:CommandSteps")
             sender.Blueprint = steps
             sender.use_eventloop = False
+
+
+@signals.beat_init.connect
+def _share_ticks(**_: Any) -> None:
+    # By name, because that module is built on this one.
+    symbol_by_name("awa.contrib.celery.internals.beat:share_ticks")()
 
 
 def joins_transactions(options: Mapping[str, Any] | None) -> bool:
@@ -229,6 +236,8 @@ class Transport(base.Transport):
     def __init__(self, client: Any, **options: Any) -> None:
         super().__init__(client, **options)
         self.on_reply: Any = None
+        if "celery.beat" in sys.modules:  # `celery --quiet beat` connects after `beat_init`
+            _share_ticks()
         command = click.get_current_context(silent=True)
         if command is not None and command.command.name == "flower":
             raise SystemExit(_NO_EVENTS)

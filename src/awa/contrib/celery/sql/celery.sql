@@ -344,3 +344,48 @@ BEGIN
             WHERE p.job_id = ANY (p_ids) AND c.error_job_id <> 0));
     UPDATE awa.celery_parts p SET state = 'REVOKED', value = NULL WHERE p.job_id = ANY (p_ids);
 END $$;
+
+-- Returns whether `celery beat` publishes an entry that is due, because Awa's scheduler doesn't.
+-- moves: nothing -> available
+-- index: cron_jobs_declared, cron_ticks primary key; seq scan of runtimes, a small table
+-- params: Celery's name of the application; the entry's name and task; its times as in cron_jobs,
+--         and its latest and next tick by beat's clock (null: Awa has no such times)
+-- The scheduler that advances the stored schedule has the tick, so either one may stop at any time.
+CREATE OR REPLACE FUNCTION awa.celery_take_tick(
+    p_app text, p_entry text, p_task text, p_cron_expr text, p_every_s int, p_timezone text,
+    p_tick timestamptz, p_next timestamptz) RETURNS boolean
+LANGUAGE plpgsql VOLATILE SECURITY DEFINER AS $$
+DECLARE
+    schedule awa.cron_jobs;
+    has_worker boolean;
+BEGIN
+    PERFORM awa.require_read_committed();
+    SELECT * INTO schedule FROM awa.cron_jobs c
+     WHERE c.app <> '' AND c.options #>> '{metadata,celery,_tick}' = p_entry
+       AND coalesce(c.options #>> '{metadata,celery,app}', c.app) = p_app
+       AND p_task = CASE c.options ->> 'kind' WHEN 'celery.send_task' THEN c.args ->> 'task'
+                                              ELSE c.options ->> 'kind' END
+     ORDER BY c.retired_at DESC NULLS FIRST LIMIT 1 FOR UPDATE;
+    IF NOT FOUND OR schedule.next_fire_at IS NULL THEN RETURN true; END IF;
+    IF schedule.paused_at IS NOT NULL AND schedule.retired_at IS NULL THEN RETURN false; END IF;
+    has_worker := schedule.retired_at IS NULL
+                  AND EXISTS (SELECT FROM awa.live_schedules() l WHERE l.name = schedule.name);
+    IF (schedule.cron_expr, schedule.every_s, schedule.timezone)
+       IS DISTINCT FROM (p_cron_expr, p_every_s, p_timezone) THEN
+        RETURN NOT has_worker;  -- during a deploy, the times of the workers are in force
+    ELSIF p_tick < schedule.next_fire_at THEN
+        RETURN p_tick < schedule.created_at;
+    ELSIF has_worker THEN  -- as the leader would, so that the tick's history has its job
+        PERFORM awa.enqueue_ticks(ARRAY[schedule.name], ARRAY[p_next], ARRAY[schedule.name],
+                                  ARRAY[p_tick]);
+        RETURN false;
+    END IF;
+    UPDATE awa.cron_jobs c
+       SET next_fire_at = p_next, last_tick_at = p_tick, fired_at = clock_timestamp(),
+           fired_count = c.fired_count + 1
+     WHERE c.name = schedule.name;
+    -- The record keeps a backfill from repeating the tick.
+    INSERT INTO awa.cron_ticks (name, tick, state) VALUES (schedule.name, p_tick, 'enqueued')
+    ON CONFLICT (name, tick) DO NOTHING;
+    RETURN FOUND;
+END $$;
