@@ -110,3 +110,11 @@ async def test_leader_without_the_setting_keeps_the_undo_time_of_workflows(conn)
     await do_chores(conn, settings=awa.Settings(workflow_undo_minutes=120))
     await do_chores(conn, settings=awa.Settings())
     assert await (await conn.execute("SELECT awa.workflow_undo_s()")).fetchone() == (7200,)
+
+
+async def test_worker_stores_its_retention_when_it_starts(database_url, conn):
+    for environ in ({"AWA_COMPLETED_RETENTION_HOURS": "8760"}, {}):
+        async with awa.AsyncClient(database_url, settings=awa.Settings.from_env(environ)) as client:
+            await client.start(["default"], roles=["worker"])
+            await client.shutdown()
+        assert await kept_s(conn, "completed") == 365 * DAY_S
