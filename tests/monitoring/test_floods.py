@@ -14,8 +14,9 @@ from tests.rules.kit import later, states
 pytestmark = pytest.mark.usefixtures("healthy")
 
 
-async def enqueue(world, jobs, context, **details):
-    await world.enqueue(jobs, "email", metadata={"_awa_context": context}, **details)
+async def enqueue(world, jobs, context, scope=("tenant",), **details):
+    metadata = {"_awa_context": context} | ({} if scope is None else {"_awa_scope": scope})
+    await world.enqueue(jobs, "email", metadata=metadata, **details)
 
 
 async def found(world):
@@ -37,7 +38,8 @@ async def test_suggested_rule_finds_the_flood_of_a_context_value(
 ):
     monkeypatch.setattr(flood_findings, "FLOOD_WAIT_S", -1)
     for name, jobs in ("acme", 200), ("ada", 2):
-        await enqueue(world, jobs, context(name) | {"env": "live", "request_id": f"r-{name}"})
+        others = {"env": "live", "request_id": f"r-{name}"}
+        await enqueue(world, jobs, context(name) | others, list(context(name)))
     (finding,) = [one for one in await open_findings(world) if one.offer]
     assert (finding.code, finding.offer.per) == ("dominating_context", per)
     assert "acme" in finding.title
@@ -53,24 +55,25 @@ async def test_suggested_rule_finds_the_flood_of_a_context_value(
 
 
 @pytest.mark.parametrize(
-    "key", ["request_id", "requestId", "X-Request-ID", "trace.id", "traceparent", "token", "a=b"]
+    ("key", "scope"), [("tenant", None), ("tenant", []), ("token", ["token"]), ("a=b", ["a=b"])]
 )
-async def test_ids_of_requests_and_keys_that_no_rule_accepts_are_no_tenants(world, key):
+async def test_keys_outside_the_scope_or_that_no_rule_accepts_are_no_tenants(world, key, scope):
     for name, jobs in ("first", 200), ("second", 2):
-        await enqueue(world, jobs, {key: name, "env": "live", "is_trial": jobs > 2})
+        await enqueue(world, jobs, {key: name, "env": "live"}, scope)
     assert await found(world) == []
 
 
-async def test_tenant_is_preferred_to_the_region_that_contains_it(world):
+async def test_scope_names_the_tenant_also_of_older_jobs(world):
     for name, region, jobs in ("acme", "eu", 150), ("ada", "eu", 40), ("bob", "us", 2):
-        await enqueue(world, jobs, {"area": region, "tenant_id": name})
-    assert await found(world) == [("context:tenant_id", "context value tenant_id=acme")]
+        scope = None if name == "acme" else ["shop"]
+        await enqueue(world, jobs, {"account_region": region, "shop": name}, scope)
+    assert await found(world) == [("context:shop", "context value shop=acme")]
 
 
-async def test_tenant_in_a_tag_and_in_the_context_is_named_once(world):
+async def test_scope_is_preferred_to_a_tag(world):
     for name, jobs in ("acme", 200), ("ada", 2):
         await enqueue(world, jobs, {"tenant": name}, tags=[f"tenant:{name}"])
-    assert await found(world) == [("tag:tenant", "tag tenant:acme")]
+    assert await found(world) == [("context:tenant", "context value tenant=acme")]
 
 
 async def test_context_value_repeats_no_hidden_argument(world):

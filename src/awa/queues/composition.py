@@ -1,6 +1,5 @@
 """The kinds and tags of a queue's backlog and arrivals, and the tenant that floods it."""
 
-import re
 from functools import partial
 from typing import Final, TypedDict
 
@@ -25,13 +24,6 @@ SHOWN_MAX_NAMES: Final = 5
 FLOOD_MIN_JOBS: Final = 100
 FLOOD_SHARE: Final = 0.5
 CONTEXT_MAX_LEVELS: Final = 3
-
-# One request can enqueue a whole flood, and a region can contain it. Then only its name tells the
-# request's id or the region from the tenant.
-_REQUEST: Final = re.compile(
-    r"(?i)[:._-](request|req|trace|span|correlation)([._-]?(uu)?id|parent|state)?$|[:.]baggage$"
-)
-_TENANT: Final = re.compile(r"(?i)tenant|customer|account|workspace|[:._-]org")
 
 
 class NameShare(TypedDict):
@@ -86,9 +78,9 @@ async def composition(conn: Connection, queue: str, outlook: Outlook) -> Composi
 
 
 async def floods(conn: Connection, queue: str, outlook: Outlook) -> list[Flood]:
-    """Return the tag and the context value that dominate a backlog, if other tenants have jobs.
+    """Return the value of the scope that dominates a backlog, or else such a tag.
 
-    A tenant that both identify is returned once, and not at all if other jobs pass its jobs.
+    There is none if no other tenant has jobs, or if other jobs pass those of the flood.
     """
     if "fair" in outlook["passed"] or in_line(outlook) < FLOOD_MIN_JOBS:
         return []
@@ -100,26 +92,19 @@ async def floods(conn: Connection, queue: str, outlook: Outlook) -> list[Flood]:
         "in_line": in_line(outlook),
     }
     rows = await run.rows(conn, "queues/dominating_values", params)
-    rows = [row for row in rows if _can_name_tenant(row["per"])]
-    rows.sort(key=lambda row: not _TENANT.search(row["per"]))
+    rows = [row for row in rows if _suits_fair_rule(row["per"])]
+    rows.sort(key=lambda row: row["per"].startswith("tag:"))
     secrets = await copies.secrets_of(conn, (row["job_id"] for row in rows))
     shown = [row for row in rows if secrets.hide(row["job_id"], row["per"]) == row["per"]]
-    tag, context = (
-        next((row for row in shown if row["per"].startswith(source)), None)
-        for source in ("tag:", "context:")
-    )
-    if tag and context and tag["value"] == context["value"]:
-        context = None
-    return [_flood(row, secrets) for row in (tag, context) if row]
+    return [_flood(row, secrets) for row in shown[:1]]
 
 
-def _can_name_tenant(per: str) -> bool:
-    """Return whether a fair rule accepts this `per`, and its values can stand for tenants."""
+def _suits_fair_rule(per: str) -> bool:
+    """Return whether a fair rule accepts this `per`."""
     mask = hidden_in_output.get()
     if not mask.names:  # a rule can't use a hidden value, even if its creator sees it
         mask = Mask.of(Settings.from_env().masked_keys)
-    is_request = per.startswith("context:") and _REQUEST.search(per)
-    return is_per(per) and not may_be_hidden(per, mask) and not is_request
+    return is_per(per) and not may_be_hidden(per, mask)
 
 
 def _flood(row: Row, secrets: copies.Secrets) -> Flood:

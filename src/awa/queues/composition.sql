@@ -34,28 +34,33 @@ SELECT part, by, name, least(share, 1) AS share, job_id
 
 
 -- name: dominating_values
--- Returns the values of tags and of the context that have at least `share` of the jobs in a queue's
+-- Returns the values of tags and of the scope that have at least `share` of the jobs in a queue's
 -- lanes, if the backlog or the newest jobs have other values for the same `per`. Jobs that are held
--- or wait for a key are left out, because no other job waits behind them.
+-- or wait for a key are left out, because no other job waits behind them. The scope has the keys
+-- that any of the jobs declares, so that it covers older jobs too.
 -- index: the indexes of awa.job_sample; ready_entries (lane_id, lane_seq)
 -- bound: `sample` rows of the backlog, and of each lane; `depth` levels of each context
 -- params: queue, sample, share, depth, in_line (the jobs that wait for nothing but a slot)
 WITH RECURSIVE jobs AS MATERIALIZED (
     SELECT j.id, j.tags, j.weight,
-           (SELECT e.metadata -> '_awa_context' FROM awa.lane_rows e
-             WHERE e.lane_id = j.lane_id AND e.lane_seq = j.lane_seq LIMIT 1) AS context
+           (SELECT e.metadata FROM awa.lane_rows e
+             WHERE e.lane_id = j.lane_id AND e.lane_seq = j.lane_seq LIMIT 1) AS metadata
       FROM awa.job_sample('{available}', ARRAY[%(queue)s::text], NULL, %(sample)s::int) j
      WHERE j.lane_id IS NOT NULL
     UNION ALL
-    SELECT NULL, r.tags, 0, r.metadata -> '_awa_context' FROM awa.lanes l CROSS JOIN LATERAL (
+    SELECT NULL, r.tags, 0, r.metadata FROM awa.lanes l CROSS JOIN LATERAL (
            SELECT e.lane_seq, e.tags, e.metadata FROM awa.lane_rows e WHERE e.lane_id = l.lane_id
             ORDER BY e.lane_seq DESC LIMIT %(sample)s) r
      WHERE l.queue = %(queue)s
        -- Nobody waits behind the flood with a job that a rule has set aside.
        AND (r.lane_seq <@ awa.dead_between(l.lane_id, r.lane_seq, r.lane_seq)) IS NOT TRUE
+), declared AS MATERIALIZED (
+    SELECT coalesce(jsonb_agg(DISTINCT key), '[]') AS keys
+      FROM jobs j, jsonb_path_query(j.metadata, '$._awa_scope[*] ? (@.type() == "string")') key
 ), parts AS (
-    SELECT max(j.id) AS id, sum(j.weight) AS weight, NULL AS path, j.context AS part, 0 AS depth
-      FROM jobs j GROUP BY j.context
+    SELECT max(j.id) AS id, sum(j.weight) AS weight, NULL AS path,
+           awa.context_values(j.metadata, d.keys) AS part, 0 AS depth
+      FROM jobs j, declared d GROUP BY part
     UNION ALL
     SELECT p.id, p.weight, concat_ws('.', p.path, field.key), field.value, p.depth + 1
       FROM parts p, jsonb_each(p.part) field

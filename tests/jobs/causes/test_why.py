@@ -11,6 +11,7 @@ from psycopg import AsyncConnection
 import awa
 from awa.core.errors import TooSlow
 from awa.core.query.finding.matches import Matches
+from awa.core.query.redaction.masking import DEFAULT_MASK, masking
 from awa.core.query.searching.search import parse
 from awa.jobs.causes import attempts
 from tests.fixtures.api import fields_of
@@ -206,3 +207,44 @@ async def test_weighting_is_not_mentioned_if_it_changes_nothing(conn, client):
     await acme_fails(conn)
     (finding,) = (await client.explain_failures())["findings"]
     assert finding["sentence"].endswith("against 0 % of the successes.")
+
+
+def invoices_in_context(scope, key="shop"):
+    """Of 100 invoices, 20 are acme's, and 25 are in the north."""
+    for n in range(100):
+        context = {key: "acme" if n % 5 == 0 else "globex", "north": n % 4 == 0}
+        metadata = {"_awa_context": context} | ({} if scope is None else {"_awa_scope": scope})
+        yield new_job("send_invoice", "{}", "billing", metadata=metadata)
+
+
+def has_in_context(value):
+    return lambda job: value in job.options["metadata"]["_awa_context"].values()
+
+
+async def test_failing_tenant_is_found_by_its_scope(conn, client):
+    await attempt(conn, list(invoices_in_context(["shop"])), has_in_context("acme"))
+    (finding,) = (await client.explain_failures())["findings"]
+    assert finding["traits"] == [{"by": "context:shop", "value": "acme"}]
+    assert "the context value shop=acme" in finding["sentence"]
+    assert finding["hold"] == "context:shop=acme"
+    retried = parse(finding["retry"], now=datetime.now(UTC)).filter
+    assert (await client.preview_batch_operation("retry", {}, filter=retried.to_json()))[
+        "total_matched"
+    ] == 20
+
+
+@pytest.mark.parametrize(
+    ("scope", "key", "failing"),
+    [(["shop"], "shop", True), (None, "shop", "acme"), (["token"], "token", "acme")],
+    ids=["outside the scope", "no scope", "hidden"],
+)
+async def test_other_values_of_the_context_are_no_findings(conn, client, *, scope, key, failing):
+    await attempt(conn, list(invoices_in_context(scope, key)), has_in_context(failing))
+    with masking(DEFAULT_MASK, searchable=True):
+        assert (await client.explain_failures())["findings"] == []
+
+
+async def test_declaring_the_scope_blames_no_tenant(conn, client):
+    await attempt(conn, list(invoices_in_context(None)), lambda _: False)
+    await attempt(conn, list(invoices_in_context(["shop"])), lambda _: True)
+    assert (await client.explain_failures())["findings"] == []

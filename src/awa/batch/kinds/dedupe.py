@@ -31,7 +31,8 @@ def _check_per(per: str) -> str:
 @register
 class Dedupe(Kind):
     """In each group of duplicate jobs, one job is kept and the others are cancelled. Jobs whose
-    tags, context or metadata differ are kept apart, unless the search has is:labelled.
+    tags, scope or metadata differ are kept apart, unless the search has is:labelled. Without a
+    declared scope, the whole context is compared.
     """
 
     name = sql = "dedupe"

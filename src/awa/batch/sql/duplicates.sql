@@ -39,17 +39,26 @@ LANGUAGE sql STABLE
                                             'UTF8'))::text
                 ELSE nullif(awa.arg_key(p_args, substr(p_per, 5)), '') END;
 
--- Returns a text that is equal for jobs with the same tags, context, metadata and headers.
+-- Returns a text that is equal for jobs with the same tags, scope, metadata and headers. If a job
+-- has no declared scope, any value of its context may say whose work it is.
 CREATE OR REPLACE FUNCTION awa.compared_labels(p_tags text[], p_metadata jsonb) RETURNS text
 LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
     tags text[] := coalesce(p_tags, '{}');
+    own jsonb := '{}';
 BEGIN
     IF cardinality(tags) > 1 THEN
         tags := ARRAY(SELECT DISTINCT tag COLLATE "C" FROM unnest(tags) tag ORDER BY 1);
     END IF;
-    RETURN tags::text || CASE WHEN p_metadata <> '{}' THEN awa.own_metadata(p_metadata)::text
-                              ELSE '{}' END;
+    IF p_metadata <> '{}' THEN
+        own := awa.own_metadata(p_metadata);
+    END IF;
+    IF own ? '_awa_context' THEN
+        RETURN tags::text || (own - '_awa_context')::text
+               || coalesce(nullif(coalesce(awa.scope_of(p_metadata), own -> '_awa_context'),
+                                  '{}')::text, '');
+    END IF;
+    RETURN tags::text || own::text;
 END $$;
 
 -- Locks the jobs that are kept in place of these duplicates, and returns for each duplicate its

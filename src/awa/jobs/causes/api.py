@@ -126,7 +126,7 @@ async def explain_failures(
 ) -> Response:
     """Compare the failed attempts of the matching jobs with the successes of the same period.
 
-    Looks at tags, arguments, releases, kinds and queues, but never at hidden values.
+    Looks at scopes, tags, arguments, releases, kinds and queues, but never at hidden values.
     """
     period = read_period(since, until)
     async with target_of(request, Use.SEARCH) as target:

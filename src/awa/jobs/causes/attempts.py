@@ -37,6 +37,7 @@ EXACT_MAX_SUCCESSES: Final = 50_000
 EXACT_TIME_SHARE: Final = 0.3
 ARGS_MAX_BYTES: Final = 4 * 1024 * 1024
 ONE_ARGS_MAX_BYTES: Final = 64 * 1024
+SCOPE_MAX_BYTES: Final = 4 * 1024
 VALUES_MAX_COUNT: Final = 100
 LIST_MAX_ITEMS: Final = 10
 # Samples consist of pages, whose jobs often come from one producer and so prove no more than one.
@@ -208,6 +209,7 @@ def _params(period: Period, rows: int, share: int) -> Row:
         "rows_max": rows,
         "args_max_bytes": ARGS_MAX_BYTES // share,
         "one_args_max_bytes": ONE_ARGS_MAX_BYTES,
+        "scope_max_bytes": SCOPE_MAX_BYTES,
         "block_ids": 1,
         **dict.fromkeys(("kinds", "queues", "quotas")),
     }
@@ -227,6 +229,9 @@ def attempts_of(
     Findings name only the traits of failures, so `secrets` are the secrets of the failed jobs.
     """
     mask = _CachingMask(mask.names, mask.renamed, shows_positional=mask.shows_positional)
+    # Jobs from before the declaration count too, or a deploy would look like a tenant's failure.
+    scoped = (row for row in (*failed, *comparable, *others) if row["has_scope"])
+    scope = {key for row in scoped for key in row["context"] or ()}
 
     def attempt(row: Row, traits: list[Trait], **flags: Any) -> Attempt:
         return Attempt(
@@ -244,7 +249,7 @@ def attempts_of(
             **flags,
         )
 
-    of_failures = [(row, _traits(row, mask)) for row in failed]
+    of_failures = [(row, _traits(row, scope, mask)) for row in failed]
     visible = {
         trait
         for row, traits in of_failures
@@ -258,14 +263,18 @@ def attempts_of(
     for job_id, row in {row["id"]: row for row in (*others, *comparable)}.items():
         is_alike = job_id in alike_ids
         is_any = job_id in other_ids
-        yield attempt(row, _traits(row, mask), has_failed=False, is_alike=is_alike, is_any=is_any)
+        traits = _traits(row, scope, mask)
+        yield attempt(row, traits, has_failed=False, is_alike=is_alike, is_any=is_any)
 
 
-def _traits(row: Row, mask: Mask) -> list[Trait]:
+def _traits(row: Row, scope: set[str], mask: Mask) -> list[Trait]:
     tags = (tag for tag in row["tags"] if ":" not in tag or not mask.hides(tag.rpartition(":")[0]))
     traits = [Trait("tags", tag) for tag in tags if mask.text(tag) is tag]
+    if isinstance(context := row["context"], dict):
+        owner = {key: value for key, value in context.items() if key in scope}
+        traits += _values("context", owner, mask)[0]
     if isinstance(row["args"], dict):
-        arguments, has_secrets = _arguments(row["args"], mask)
+        arguments, has_secrets = _values("arg", row["args"], mask)
         traits += arguments
         if has_secrets:  # a URL or a tag may repeat one
             texts = [str(trait.value) for trait in traits]
@@ -276,13 +285,13 @@ def _traits(row: Row, mask: Mask) -> list[Trait]:
     return [*traits, Trait("release", row["release"])] if row["release"] else traits
 
 
-def _arguments(args: dict[str, Any], mask: Mask) -> tuple[list[Trait], bool]:
+def _values(source: str, values: dict[str, Any], mask: Mask) -> tuple[list[Trait], bool]:
     """Return the values that a search can name, the outermost first, and whether others exist
     that are hidden or weren't read.
     """
     traits: list[Trait] = []
     has_more = False
-    parts: list[tuple[str, Any]] = [("arg:", args)]
+    parts: list[tuple[str, Any]] = [(f"{source}:", values)]
     for prefix, part in parts:  # breadth first: the loop appends the nested objects and lists
         is_list = isinstance(part, list)
         has_more |= is_list and len(part) > LIST_MAX_ITEMS

@@ -4,7 +4,7 @@
 -- `failure` is the error of the first of the job's {failures}, or null. With the {order} DESC, it
 -- is the last one.
 j.id, j.kind, j.queue, j.tags, j.args, j.attempt, j.state::text AS state, j.errors, j.runtime_id,
-NULL::timestamptz AS completed_at,
+j.metadata, NULL::timestamptz AS completed_at,
 (j.errors -> (SELECT f.place FROM ({failures}) f ORDER BY f.place {order} LIMIT 1))
     - 'traceback' AS failure
 
@@ -48,4 +48,4 @@ j.errors <> '[]'
 
 -- name: success_columns
 j.id, j.kind, j.queue, j.tags, j.args, j.attempt, j.state::text AS state, '[]'::jsonb AS errors,
-j.runtime_id, j.finalized_at AS completed_at, NULL::jsonb AS failure
+j.runtime_id, j.metadata, j.finalized_at AS completed_at, NULL::jsonb AS failure

@@ -102,8 +102,8 @@ def why(
 ) -> None:
     """Find what recent failures have in common, compared with the jobs that succeed.
 
-    Looks at tags, arguments, releases, kinds and queues, but never at hidden values. Changes
-    nothing: the commands that it suggests show a preview and ask.
+    Looks at scopes, tags, arguments, releases, kinds and queues, but never at hidden values.
+    Changes nothing: the commands that it suggests show a preview and ask.
     """
     job_filter = read_search(context, words)
     period = read_period(since, until, None)

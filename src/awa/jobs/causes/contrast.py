@@ -29,7 +29,7 @@ TESTED_MAX_TRAITS: Final = 10
 PERIOD_SUCCESSES: Final = 30
 
 # If several traits fit equally well, this order decides which one is reported.
-_SORTS: Final = ("tags", "arg", "release", "kind", "queue")
+_SORTS: Final = ("context", "tags", "arg", "release", "kind", "queue")
 PLACES: Final = ("kind", "queue")
 _CHERNOFF_EXPONENTS: Final = (0.25, 0.5, 0.75, 1, 1.5, 2, 3, 5, 10, 30)
 
@@ -55,7 +55,7 @@ class Attempt:
     kind: str
     queue: str
     traits: Iterable[Trait] = ()
-    """Its tags, its release and its arguments."""
+    """Its scope, its tags, its release and its arguments."""
     database: str = ""
     has_args: bool = True
     is_alike: bool = True
@@ -123,7 +123,7 @@ def contrasts(attempts: Iterable[Attempt]) -> list[Contrast]:
     sample = _Sample(sorted(attempts, key=lambda attempt: attempt.at_s))
     findings: list[Contrast] = []
     unexplained = sample.everything
-    # Kinds and queues come last, for the failures that no tag, argument or release explains.
+    # Kinds and queues come last, for the failures that no other trait explains.
     for are_places in (False, True):
         candidates = [trait for trait in sample.having if (trait.sort in PLACES) is are_places]
         while len(findings) < FINDINGS_MAX_COUNT:

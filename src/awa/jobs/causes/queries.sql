@@ -38,7 +38,8 @@ SELECT CASE WHEN s.fits OR jsonb_typeof(s.value) <> 'array' THEN s.value
 -- bound: the bound of {matches}; returns rows_max rows, with args_max_bytes of arguments
 -- params: since, until (null: open), rows_max, args_max_bytes, one_args_max_bytes, block_ids (of
 --         sampled jobs, only one in so many ids is kept), kinds, queues and quotas (null: any kind;
---         otherwise the rows are divided among these pairs in these proportions)
+--         otherwise the rows are divided among these pairs in these proportions), scope_max_bytes
+-- `context` has the values of the job's scope, or its whole context if it declares none.
 -- `release` ran the attempt, and `last_release` the job's last one. `also_failed_on` has the other
 -- releases on which the job has failed with the same cause, at any time.
 -- The smallest draws are a weighted sample without replacement (Efraimidis and Spirakis).
@@ -98,7 +99,10 @@ SELECT t.*, a.*
                coalesce(sum(weight), 0)::bigint AS jobs, max(at) AS newest FROM recent) t
   LEFT JOIN (
        SELECT s.id, s.kind, s.queue, s.tags, s.at, s.state, s.attempt, s.has_runtime, s.release,
-              s.last_release, s.also_failed_on,
+              s.last_release, s.also_failed_on, awa.scope_of(s.metadata) IS NOT NULL AS has_scope,
+              (SELECT c.part
+                 FROM coalesce(awa.scope_of(s.metadata), s.metadata -> '_awa_context') c(part)
+                WHERE octet_length(c.part::text) <= %(scope_max_bytes)s) AS context,
               CASE WHEN s.bytes <= %(one_args_max_bytes)s
                     AND sum(s.bytes) FILTER (WHERE s.bytes <= %(one_args_max_bytes)s)
                         OVER (ORDER BY s.turn, s.id) <= %(args_max_bytes)s

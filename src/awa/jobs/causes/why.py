@@ -323,7 +323,9 @@ def _verdict(comparison: _Comparison) -> str:
     if min(failures, comparable) < SMALL_SAMPLE_ROWS:
         fewer = "failures" if failures < comparable else "successes of the same kind and queue"
         return f"Nothing stands out, but there are few {fewer} to compare."
-    return "Nothing stands out: no tag, argument, release, kind or queue explains the failures."
+    return (
+        "Nothing stands out: no scope, tag, argument, release, kind or queue explains the failures."
+    )
 
 
 def _finding(
@@ -394,6 +396,6 @@ def _percent(fraction: float) -> str:
 
 def _words(trait: Trait) -> str:
     value = label(trait.value)
-    if trait.sort == "arg":
-        return f"the argument {trait.by.removeprefix('arg:')}={value}"
+    if noun := {"arg": "argument", "context": "context value"}.get(trait.sort):
+        return f"the {noun} {trait.by.partition(':')[2]}={value}"
     return {"tags": "the tag", "release": "release"}.get(trait.by, f"the {trait.by}") + f" {value}"
