@@ -89,7 +89,7 @@ async def enqueue(
     published = PublishedOptions()
     checked = zip(prepare_many(drafts, {}, checked=False), explicit_fields, strict=True)
     jobs = await published.add_to(conn, [JobByName(*job, fields) for job, fields in checked])
-    warnings = published.warnings + await names.about(conn, new_jobs)
+    warnings = await names.about(conn, new_jobs)
     return await insert_prepared(conn, drafts, jobs), warnings
 
 
@@ -477,7 +477,7 @@ async def cancel_by_unique_key(
                 if job_id is None:
                     raise
         if job_id is None:
-            hint = "pass the same arguments, queue and unique options as in the insert"
+            hint = "pass the same arguments, queue and unique options as the insert, in its scope"
             if cancelled:
                 hint = f"job {max(cancelled)} had it, and is cancelled; {_STAYS_CANCELLED}"
             raise NotFound("no job holds this unique key", hint=hint)

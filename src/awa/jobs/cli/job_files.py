@@ -88,7 +88,8 @@ def one_job(
             "kind", "kind: is required", "set it in this line, or for all lines with --kind"
         )
     names = None if isinstance(document, Copy) or not applies else tuple(options)
-    return JobByName(*prepare_unchecked(with_long_integers(args), options), names)
+    job_to_store = prepare_unchecked(with_long_integers(args), options)
+    return JobByName(*job_to_store, names, isinstance(document, Copy))
 
 
 def chunks(jobs: Iterable[JobByName]) -> Iterator[list[JobByName]]:

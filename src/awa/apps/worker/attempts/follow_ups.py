@@ -17,7 +17,7 @@ from awa.core.engine.inserting.enqueue import enqueue_follow_ups
 from awa.core.engine.observing import metrics
 from awa.core.job import ENQUEUED_BY_KEY, Job
 from awa.core.options import JobOptions, check_options
-from awa.core.tasks.draft_connections import FOR_LATER_JOBS, warn_of_unused
+from awa.core.tasks.draft_connections import FOR_LATER_JOBS, refuse_unused
 from awa.core.tasks.prepare import NewJob, check_complete, prepare, prepare_unchecked
 from awa.core.tasks.task import FollowUps, Tasks
 from awa.core.telemetry import tracing
@@ -26,7 +26,7 @@ from awa.core.telemetry import tracing
 def make_follow_up(args: object, options: JobOptions, tasks: Tasks) -> NewJob:
     """Return a follow-up, checked. Raises ValidationError as an insert does."""
     job = prepare(args, check_options(options), tasks)
-    warn_of_unused([args], FOR_LATER_JOBS)
+    refuse_unused([args], FOR_LATER_JOBS)
     return job
 
 
@@ -37,7 +37,7 @@ def follow_ups_from(hook: FollowUps[Any], job: Job[Any], tasks: Tasks) -> list[N
     if returned is None:
         returned = []
     calls = returned if isinstance(returned, list | tuple) else [returned]
-    warn_of_unused(calls, FOR_LATER_JOBS)
+    refuse_unused(calls, FOR_LATER_JOBS)
     # Middleware and the attempt's span have ended, so these jobs get the contexts of the job.
     jobs = [context.call_with(job.context, prepare_unchecked, call, {}, tasks) for call in calls]
     inherited: dict[str, Any] = {ENQUEUED_BY_KEY: job.id}

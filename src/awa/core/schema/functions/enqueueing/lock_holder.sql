@@ -165,13 +165,13 @@ BEGIN
       FROM (SELECT array_agg(r.job_id), array_agg(r.lane_id), array_agg(r.lane_seq),
                    array_agg(r.slot), array_agg(r.txid)
               FROM unnest(p_jobs) given(id)
-             CROSS JOIN LATERAL (SELECT * FROM awa.ready_entries e WHERE e.job_id = given.id
-                                  ORDER BY e.lane_seq DESC LIMIT 1) r
-             -- Claims have passed over a job below the cursor. A storage without cursors can only
-             -- tell that a job is the next one.
-             WHERE NOT (awa.is_overdue(r.run_at, r.created_at) AND (
-                   SELECT r.lane_seq < h.cursor OR h.cursor = 0 AND r.lane_seq = h.first_waiting
-                                                   AND awa.is_served(h.queue, r.kind)
+             CROSS JOIN LATERAL (SELECT e.*, e.xmax <> '0' AS was_locked FROM awa.ready_entries e
+                                  WHERE e.job_id = given.id ORDER BY e.lane_seq DESC LIMIT 1) r
+             -- Passed over: it has been locked before, and workers would take it next.
+             WHERE NOT (r.was_locked AND awa.is_overdue(r.run_at, r.created_at) AND (
+                   SELECT awa.is_served(h.queue, r.kind) AND NOT EXISTS (
+                              SELECT FROM awa.lane_candidates c WHERE c.lane_id = r.lane_id
+                                 AND c.lane_seq >= h.first_waiting AND c.lane_seq < r.lane_seq)
                      FROM awa.lane_heads h WHERE h.lane_id = r.lane_id))
            ) newest(ids, lane_ids, lane_seqs, ring_slots, txids),
            awa.still_waiting(newest.ids, newest.lane_ids, newest.lane_seqs, newest.ring_slots,
