@@ -114,6 +114,19 @@ async def test_process_with_too_many_abandoned_threads_is_replaced(
 
 
 @pytest.mark.long
+async def test_process_whose_abandoned_thread_keeps_a_key_is_replaced(
+    run: Run, client: awa.AsyncClient
+) -> None:
+    (old,) = (await run(QUICK)).processes
+    first, second = [
+        await client.insert({}, kind="abandon", max_attempts=1, concurrency_key="k") for _ in "ab"
+    ]
+    await client.wait_job(first, timeout=WAIT_S)
+    assert await asyncio.wait_for(old.exited, WAIT_S) == 0
+    assert (await client.wait_job(second, timeout=WAIT_S)).state == "failed"
+
+
+@pytest.mark.long
 async def test_process_whose_pool_hangs_is_replaced_and_exits_by_itself(
     run: Run, client: awa.AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -120,7 +120,8 @@ async def test_shorter_deadline_of_the_queue_applies(client, may_end):
 
 
 @pytest.mark.parametrize("waits_in", ["thread", "to_thread"])
-async def test_sequential_key_waits_for_the_handler(client, world, may_end, waits_in):
+@pytest.mark.parametrize("order", [{}, {"sequential": "continue"}])
+async def test_key_waits_for_the_handler(client, world, may_end, waits_in, order):
     writes = []
 
     def thread(plan: str) -> None:
@@ -132,7 +133,7 @@ async def test_sequential_key_waits_for_the_handler(client, world, may_end, wait
         await asyncio.to_thread(thread, plan)
 
     handler = {"thread": thread, "to_thread": to_thread}[waits_in]
-    task = client.task(handler, concurrency_key="account", sequential="continue", max_attempts=1)
+    task = client.task(handler, concurrency_key="account", max_attempts=1, **order)
     first, second = await task.options(timeout=0.2).enqueue("trial"), await task.enqueue("pro")
     watch_threads(asyncio.get_running_loop())
     await client.start(["default"], roles=["worker"])
@@ -303,10 +304,11 @@ def test_invalid_limit_is_refused(given):
         awa.AsyncClient().task(hang).options(timeout=given)
 
 
-async def test_drain_applies_the_limit_and_keeps_strict_order(client):
+@pytest.mark.parametrize("order", [{}, {"sequential": "continue"}])
+async def test_drain_applies_the_limit_and_keeps_the_key(client, order):
     writes = []
 
-    @client.task(concurrency_key="account", sequential="continue", max_attempts=1)
+    @client.task(concurrency_key="account", max_attempts=1, **order)
     def set_plan(job: awa.Job, plan: str) -> None:
         while plan == "trial" and not job.should_stop():
             threading.Event().wait(0.2)

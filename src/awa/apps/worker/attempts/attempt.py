@@ -505,7 +505,6 @@ class WorkerLedger(Ledger[Attempt]):
         "on_failed",
         "on_timeout",
         "processes",
-        "report_end",
         "start_until_s",
         "steps_until_s",
         "stopping",
@@ -540,8 +539,6 @@ class WorkerLedger(Ledger[Attempt]):
         self.on_timeout: Callable[[Attempt, str, float], None] = lambda *_: None
         # Returns whether an attempt's job has a unique key that its failure would release.
         self.keeps_unique_key: Callable[[Attempt], Awaitable[bool]] | None = None
-        # Reports an attempt that keeps its slot, with its result and the seconds.
-        self.report_end: Callable[[Attempt, AttemptResult, float], None] = lambda *_: None
         # The endings that are being reported may make keys wait for their handlers.
         self.may_keep_keys: bool = False
         # The positions of the ended attempts that keys or retries wait for; monotonic clock.
