@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import awa
+from awa.core import context
 from awa.core.db import run
 from awa.cron import service as cron
 from awa.cron.ticks import latest_tick
@@ -17,6 +18,11 @@ from tests.fixtures import deploys
 from tests.fixtures.engine import World
 from tests.fixtures.waiting import eventually
 from tests.rules import kit
+
+
+def _of_tenant(tenant: str) -> dict[str, Any]:
+    """Return the metadata that a hook with this scope adds. A real hook would outlive the page."""
+    return {context.KEY: {"tenant": tenant}, context.SCOPE_KEY: ["tenant"]}
 
 
 async def schema(client: awa.AsyncClient) -> None:
@@ -118,7 +124,9 @@ async def uploads(client: awa.AsyncClient) -> None:
             raise LookupError(f"no bucket named {bucket!r}")
 
     await upload.enqueue_many(
-        upload.draft(customer, "reports" if customer < 18 else "reprots")
+        upload.options(metadata=_of_tenant("acme" if customer == 17 else "globex")).draft(
+            customer, "reports" if customer < 18 else "reprots"
+        )
         for customer in range(15, 30)
     )
     await drain(client)
@@ -349,8 +357,7 @@ async def flood(client: awa.AsyncClient) -> None:
     """One tenant's import stands in front of the jobs of two others."""
     for tenant, number in (("acme", 488), ("globex", 8), ("initech", 4)):
         calls = [{"contact": n} for n in range(number)]
-        context = {"_awa_context": {"tenant": tenant}}
-        await client.insert_many(calls, kind="sync", queue="sync", metadata=context)
+        await client.insert_many(calls, kind="sync", queue="sync", metadata=_of_tenant(tenant))
 
 
 async def flood_noticed(client: awa.AsyncClient) -> None:
