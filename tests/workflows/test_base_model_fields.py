@@ -1,10 +1,9 @@
-"""A child's result arrives although JSON has emptied a field that is annotated as `BaseModel`."""
+"""JSON empties a field that is annotated as `BaseModel`, so a child can't return such a field."""
 
+import re
 from dataclasses import dataclass
-from datetime import datetime
 from typing import Any
 from uuid import UUID, uuid4
-from zoneinfo import ZoneInfo
 
 import pytest
 from pydantic import BaseModel, Field
@@ -91,27 +90,25 @@ def store_classes(monkeypatch, classes):
     monkeypatch.setattr(ResultClasses, "of", lambda *args: ResultClasses(classes))
 
 
-@pytest.mark.parametrize("stored_by", ["this version", "0.10.0"])
 @pytest.mark.parametrize("shape", SHAPES)
-async def test_result_arrives_with_one_warning(client, caplog, monkeypatch, shape, stored_by):
+async def test_emptied_field_fails_the_workflow(client, shape):
+    hint, value, text_of, _ = SHAPES[shape]
+    job = await run_workflow(client, hint, value, text_of)
+    assert re.search(r"would change in JSON \(at .*parsed", job.errors[-1]["error"])
+
+
+@pytest.mark.parametrize("stored_by", ["1.2.0", "0.10.0"])
+@pytest.mark.parametrize("shape", SHAPES)
+async def test_result_that_an_earlier_release_has_stored_arrives(
+    client, monkeypatch, shape, stored_by
+):
     hint, value, text_of, classes = SHAPES[shape]
-    if stored_by == "0.10.0":
-        store_classes(monkeypatch, classes)
+    store_classes(monkeypatch, classes if stored_by == "0.10.0" else None)
     assert await client.result(await run_workflow(client, hint, value, text_of)) == "ok"
-    (warning,) = [message for message in caplog.messages if "BaseModel" in message]
-    assert "field parsed " in warning
 
 
-async def test_field_without_a_model_causes_no_warning(client, caplog):
+async def test_field_without_a_model_arrives(client):
     assert (await run_workflow(client, Answer, Answer(text="ok"))).state == "completed"
-    assert "BaseModel" not in caplog.text
-
-
-async def test_other_fields_keep_their_classes_and_zones(client):
-    moment = datetime(2030, 1, 1, tzinfo=ZoneInfo("Europe/Rome"))
-    value = Answer(text="ok", parsed=INVOICE, extra=moment)
-    job = await run_workflow(client, Answer, value, lambda got: got.extra.tzinfo.key)
-    assert await client.result(job) == "Europe/Rome"
 
 
 @pytest.mark.parametrize(

@@ -18,10 +18,12 @@ from awa.toolkit.fleet import in_job_database
 if TYPE_CHECKING:
     from awa.core.db import run
     from awa.core.engine.change import check_job_id
+    from awa.core.engine.working.results import read_notes
     from awa.jobs import waiting
 else:
     run = lazy.module("awa.core.db.run")
     check_job_id = lazy.name("awa.core.engine.change", "check_job_id")
+    read_notes = lazy.name("awa.core.engine.working.results", "read_notes")
     waiting = lazy.module("awa.jobs.waiting")
 
 
@@ -82,14 +84,15 @@ class ResultMethods(ClientBase):
             timeout: How long to wait, in seconds or as a timedelta. By default, there is no limit.
 
         Returns:
-            The return value as decoded JSON. For example, a dataclass comes back as a dict.
+            The return value as decoded JSON. For example, a dataclass comes back as a dict. For the
+            value with its types, call the task's own `result`.
 
         Raises:
             JobFailed: If the job failed permanently or was cancelled.
             NotFound: If the job doesn't exist, its transaction hasn't committed yet, or its result
                 has expired.
             TimeoutError: If the job hasn't ended in time. This doesn't affect the job.
-            ValidationError: If the ID or the timeout is invalid.
+            ValidationError: If the result couldn't be stored, or the ID or the timeout is invalid.
 
         Example:
             >>> @client.task
@@ -107,12 +110,14 @@ class ResultMethods(ClientBase):
                 raise
             async with self.connection() as conn:
                 if (stored := await run.value(conn, "awa.result_of", {"id": _id_of(job)})) is None:
+                    await read_notes(conn, _id_of(job))
                     raise
             return stored
         if ended.state is not JobState.COMPLETED:
             raise JobFailed.of(ended)
         if ended.result is None:
             async with self.connection() as conn:
+                await read_notes(conn, ended.id)
                 params = {"id": ended.id, "at": ended.finalized_at}
                 if await run.value(conn, "jobs/results_expired", params):
                     raise NotFound(
@@ -120,6 +125,11 @@ class ResultMethods(ClientBase):
                         hint="AWA_RESULT_RETENTION_HOURS sets how long results are kept",
                     )
         return ended.result
+
+    @in_job_database(waits=True)
+    async def _result_notes(self, job: Job[Any] | int) -> dict[str, Any]:
+        async with self.connection() as conn:
+            return await read_notes(conn, job.id if isinstance(job, Job) else int(job))
 
 
 def _id_of(job: Job[Any] | int) -> int:

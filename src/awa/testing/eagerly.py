@@ -20,11 +20,13 @@ from typing import Any, Final, Unpack
 from awa.apps.client.blocking import Client
 from awa.apps.client.client import AsyncClient
 from awa.apps.worker.attempts.attempt import Attempt
+from awa.apps.worker.attempts.return_values import ResultNotes
 from awa.apps.worker.running.execution import is_final
 from awa.apps.worker.running.job import RunningJob
 from awa.apps.worker.running.lifespans import Lifespans
 from awa.apps.worker.support.threads import Threads
 from awa.core import json
+from awa.core.engine.working.results import checked_notes
 from awa.core.errors import Conflict, NotFound
 from awa.core.job import JOB_COLUMNS, Job, JobFailed, id_of
 from awa.core.options import JobOptions, check_options
@@ -116,6 +118,7 @@ class _Eager:
         self._reraise = reraise
         self._started_ids: set[int] = set()
         self._jobs: dict[int, Job[Any]] = {}
+        self._notes: dict[int, dict[str, Any]] = {}  # of their results
         # Blocking calls share an event loop, so that lifespans stay open for the whole block.
         self._loop = asyncio.Runner(loop_factory=asyncio.new_event_loop)
         self._loop_is_taken = Lock()
@@ -159,7 +162,7 @@ class _Eager:
 
     async def call_about(self, job: Job[Any] | int, method: str) -> Any:
         """Take the place of a client's method for one job."""
-        if method in _READS:
+        if method in (*_READS, "_result_notes"):
             return await getattr(self, method)(job)
         raise _NotStored(
             f"job {id_of(job)} has run in eager mode, and isn't stored",
@@ -182,7 +185,11 @@ class _Eager:
         ended = await self.wait_job(job)
         if ended.state is not JobState.COMPLETED:
             raise JobFailed.of(ended)
+        await self._result_notes(ended)
         return ended.result
+
+    async def _result_notes(self, job: Job[Any] | int) -> dict[str, Any]:
+        return checked_notes(id_of(job), self._notes.get(id_of(job), {}))
 
     def _prepared(
         self,
@@ -245,6 +252,8 @@ class _Eager:
                 parent_id=running.parent_id,
                 result=None if ending.value is None else json.loads(ending.value),
             )
+            if isinstance(ending.writes, ResultNotes):
+                self._notes[row.job_id] = ending.writes.notes
             self.ran.append(build_result(attempt, job, ending, recording))
             if self._reraise and recording.exception is not None:
                 raise recording.exception

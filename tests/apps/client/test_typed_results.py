@@ -33,7 +33,7 @@ async def test_results_of_tasks_and_workflows_have_their_type(client):
     assert await client.result(job) == {"total": "1"}
 
 
-def test_result_without_an_annotation_is_json(database_url):
+def test_result_without_an_annotation_keeps_its_classes(database_url):
     with awa.Client(database_url) as client:
 
         @client.task
@@ -42,7 +42,8 @@ def test_result_without_an_annotation_is_json(database_url):
 
         job = untyped.enqueue_sync()
         drain_sync(client)
-        assert untyped.result_sync(job) == [{"total": "1"}, 2**70]
+        assert untyped.result_sync(job) == [bill(1), 2**70]
+        assert client.result(job) == [{"total": "1"}, 2**70]
 
 
 async def test_other_kind_is_refused_before_its_job_ends(client):
@@ -118,7 +119,7 @@ async def test_value_under_a_write_only_alias_is_not_replaced_by_its_default(cli
         return returned
 
     with eager(client):
-        with pytest.raises(awa.ValidationError, match="VAT"):
+        with pytest.raises(awa.ValidationError, match="vat"):
             await taxes.result(await taxes.enqueue())
         returned = [{"isFree": True, "removed": 1}]
         assert await taxes.result(await taxes.enqueue()) == [Tax()]

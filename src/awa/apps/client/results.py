@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from awa.core import lazy
 from awa.core.arguments.signature import Signature
@@ -18,10 +18,13 @@ from awa.jobs.client import JobMethods
 if TYPE_CHECKING:
     from awa.apps.client.result_types import ResultMethod, SyncResultMethod
     from awa.bridge import at_once
+    from awa.toolkit.connector import Connector
     from awa.workflows.values.job_results import read_result
 else:
     at_once = lazy.name("awa.bridge", "at_once")
     read_result = lazy.name("awa.workflows.values.job_results", "read_result")
+
+_Stored: TypeAlias = tuple[object, dict[str, Any]]  # the JSON value of a result, and its notes
 
 
 def _typed(method: object) -> ResultMethod:
@@ -53,14 +56,15 @@ class TaskResults:
             timeout: How long to wait, in seconds or as a timedelta. By default, there is no limit.
 
         Returns:
-            The result as the function's return type, or as a JSON value if it has no annotation.
+            The result as the handler has returned it, converted to the function's return type.
 
         Raises:
             JobFailed: If the job failed permanently or was cancelled.
             NotFound: If the job doesn't exist, its transaction hasn't committed yet, or its result
                 has expired.
             TimeoutError: If the job hasn't ended in time. This doesn't affect the job.
-            ValidationError: If the job has another kind, or its result doesn't fit the annotation.
+            ValidationError: If the job has another kind, or its result couldn't be stored, doesn't
+                fit the annotation, or would come back changed.
 
         Example:
             >>> @client.task
@@ -71,7 +75,7 @@ class TaskResults:
             >>> await divide.result(job, timeout=60)
             (3, 1)
         """
-        return self._decoded(job_or_id, await self._stored_result(job_or_id, timeout))
+        return self._decoded(job_or_id, *await self._stored_result(job_or_id, timeout))
 
     @_typed_sync
     def result_sync(
@@ -84,28 +88,29 @@ class TaskResults:
             timeout: How long to wait, in seconds or as a timedelta. By default, there is no limit.
 
         Returns:
-            The result as the function's return type, or as a JSON value if it has no annotation.
+            The result as the handler has returned it, converted to the function's return type.
 
         Raises:
             JobFailed: If the job failed permanently or was cancelled.
             NotFound: If the job doesn't exist, its transaction hasn't committed yet, or its result
                 has expired.
             TimeoutError: If the job hasn't ended in time. This doesn't affect the job.
-            ValidationError: If the job has another kind, or its result doesn't fit the annotation.
+            ValidationError: If the job has another kind, or its result couldn't be stored, doesn't
+                fit the annotation, or would come back changed.
             Conflict: If waiting would block the event loop of the client's own worker.
         """
-        return self._decoded(job_or_id, self._stored_result_sync(job_or_id, timeout))
+        return self._decoded(job_or_id, *self._stored_result_sync(job_or_id, timeout))
 
-    async def _stored_result(self, job: Job[Any] | int, limit: float | timedelta | None) -> object:
+    async def _stored_result(self, job: Job[Any] | int, limit: float | timedelta | None) -> _Stored:
         client = self._client._eager or self._client._producer()
         with suppress(NotFound):  # a result may be kept longer than its job
             self._check_kind(job if isinstance(job, Job) else await _find_job(client, job, limit))
-        return await client.result(job, limit)
+        return await client.result(job, limit), await client._result_notes(job)
 
-    def _stored_result_sync(self, job: Job[Any] | int, limit: float | timedelta | None) -> object:
+    def _stored_result_sync(self, job: Job[Any] | int, limit: float | timedelta | None) -> _Stored:
         if self._client._eager is not None:
             return at_once(self._stored_result(job, limit))
-        connector = self._client._producer()._connector
+        connector: Connector = self._client._producer()._connector
         if (loop := running_loop()) is None or loop is not connector.worker_loop:
             return connector.call_on_pool(self._stored_result(job, limit))
         try:
@@ -124,9 +129,9 @@ class TaskResults:
                 hint="call result on the job's own task, or client.result for the JSON value",
             )
 
-    def _decoded(self, job: Job[Any] | int, stored: object) -> object:
+    def _decoded(self, job: Job[Any] | int, stored: object, notes: dict[str, Any]) -> object:
         try:
-            return read_result(self._signature, stored)
+            return read_result(self._signature, stored, notes)
         except ValueError as problem:
             raise ValidationError(
                 f"the result of job {id_of(job)} can't be read with the return annotation of "

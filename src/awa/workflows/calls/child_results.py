@@ -6,18 +6,15 @@ from functools import partial
 from typing import Any, Protocol
 
 from awa.core.arguments.changed_values import MODEL_DUMP
-from awa.core.logs import Log
+from awa.core.engine.working.results import UNSTORED
 from awa.core.tasks.task import Task
 from awa.workflows.calls.defaults import with_defaults
 from awa.workflows.errors import WorkflowError
 from awa.workflows.journal import Entry
 from awa.workflows.replay.state import Replay
-from awa.workflows.values.empty_models import empty_models
 from awa.workflows.values.exact import CHANGED
 from awa.workflows.values.private_attributes import restored
 from awa.workflows.values.storing import ClassChanged, Reader, omitted_in, task_reader
-
-log = Log("awa.worker")
 
 
 class _Call(Protocol):
@@ -34,8 +31,11 @@ def value_of(replay: Replay, call: _Call, entry: Entry, job_id: int) -> Any:
     if not text:
         problem = f"the result of step {call.key} was erased"
         replay.stop(WorkflowError(problem, hint="enqueue a new workflow, or erase this one"))
-    reader = result_reader_of(replay, call)
     journal = replay.journal
+    if reason := (journal.details.get(job_id) or {}).get(UNSTORED):
+        hint = f"change {call.task.kind}, and enqueue a new workflow"
+        replay.stop(WorkflowError(f"the result of step {call.key} {reason}", hint=hint))
+    reader = result_reader_of(replay, call)
     try:
         if not reader.annotation.has_factories and job_id not in journal.details:
             value = reader.read_as(text, classes)
@@ -54,22 +54,7 @@ def value_of(replay: Replay, call: _Call, entry: Entry, job_id: int) -> Any:
         if reader.annotation.has_models:
             hint += f"; for a library's model, use dict and return its {MODEL_DUMP}"
         replay.changed(call.key, f"has a result that can't be read, because {problem}", hint)
-    if reader.annotation.has_base_model:
-        _report_empty_fields(call.task.kind, reader, value)
     return value
-
-
-def _report_empty_fields(kind: str, reader: Reader, value: object) -> None:
-    """Log each field once. A Python warning could be raised as an error, and fail the workflow."""
-    for empty in empty_models(reader.annotation, value):
-        if empty.field not in reader.reported_fields:
-            reader.reported_fields.add(empty.field)
-            log.warning(
-                "the field %s in the result of %s reaches workflows empty, because it is annotated "
-                "as plain BaseModel; to use it, declare its class, or return it separately",
-                empty.field,
-                kind,
-            )
 
 
 def result_reader_of(replay: Replay, call: _Call) -> Reader:

@@ -1,7 +1,7 @@
-"""Find the fields of a child's result that JSON has emptied.
+"""Find the fields of a stored result that JSON has emptied.
 
 Pydantic reads a field that is annotated as plain `BaseModel` as an instance of that base class,
-without any content. The workflow still gets the result, because it may need only the other fields.
+without any content. Journals of open workflows may have such results.
 """
 
 from __future__ import annotations
@@ -20,16 +20,7 @@ class EmptyModel(NamedTuple):
     """An empty model in a field of a value."""
 
     place: str  # such as `choices.0.parsed`
-    field: str  # such as `choices.parsed`
     owners: frozenset[str]  # the names of the models and dataclasses around it
-
-
-class WithEmptyModels(Annotation):
-    """An annotation that accepts an empty model in place of any value."""
-
-    def accepts(self, original: Any, read: Any) -> bool:
-        """Return whether a value has lost nothing except the content of such models."""
-        return type(read) is pydantic.BaseModel or super().accepts(original, read)
 
 
 def empty_models(annotation: Annotation, value: object) -> Iterator[EmptyModel]:
@@ -37,8 +28,8 @@ def empty_models(annotation: Annotation, value: object) -> Iterator[EmptyModel]:
 
     def search(part: object, path: tuple[Any, ...], owners: frozenset[str]) -> Iterator[EmptyModel]:
         if type(part) is pydantic.BaseModel:
-            if field := ".".join(key for key in path if key in annotation.field_names):
-                yield EmptyModel(place_at(iter(path)), field, owners)
+            if any(key in annotation.field_names for key in path):
+                yield EmptyModel(place_at(iter(path)), owners)
         elif len(path) < PLACE_MAX_LEVELS:
             if fields_of(part) is not None:
                 owners |= {type(part).__name__}

@@ -1,8 +1,8 @@
-"""Read a job's result outside a workflow, where nothing but its JSON is stored."""
+"""Read a job's result outside a workflow, from its JSON and its notes."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import pydantic
@@ -10,13 +10,19 @@ from pydantic_core import to_json, to_jsonable_python
 
 from awa.core.arguments.signature import Signature
 from awa.core.arguments.unset import Keys
-from awa.workflows.values.storing import task_reader
+from awa.workflows.values.private_attributes import restored
+from awa.workflows.values.storing import omitted_in, task_reader
 from awa.workflows.values.unknown_fields import unknown_keys
 
 
-def read_result(signature: Signature, stored: object) -> object:
+def read_result(signature: Signature, stored: object, notes: Mapping[str, Any]) -> object:
     """Return a JSON value as the return type of a task. Raises ValueError."""
-    value = _read(signature, stored)
+    details = notes.get("details")
+    if (classes := notes.get("classes")) or omitted_in(details):
+        value = task_reader(signature).read_as(to_json(stored), classes, omitted_in(details))
+    else:
+        value = _read(signature, stored)
+    value = restored(value, details)
     # The key of a removed field does no harm. But if the type still writes a key that it doesn't
     # read, a default has replaced the stored value.
     if unread := set(unknown_keys(stored, value)):
@@ -31,9 +37,9 @@ def read_result(signature: Signature, stored: object) -> object:
 def _read(signature: Signature, stored: object) -> object:
     """Validate a JSON value.
 
-    A model may reject its own JSON, because of a computed field or a default like `str = None`. A
-    journal records such keys. Here the errors name them, and the reader only leaves a key out if it
-    is a computed field, or if its default has the stored value.
+    A model may reject its own JSON, because of a computed field or a default like `str = None`. If
+    no notes record such keys, the errors name them. The reader only leaves a key out if it is a
+    computed field, or if its default has the stored value.
     """
     reader = task_reader(signature)
     text = to_json(stored)

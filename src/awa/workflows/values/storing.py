@@ -22,7 +22,13 @@ from weakref import WeakKeyDictionary
 import pydantic
 from pydantic_core import PydanticSerializationError, from_json, to_json, to_jsonable_python
 
-from awa.core.arguments.changed_values import MODEL_DUMP, are_equal, is_plain, report_tables
+from awa.core.arguments.changed_values import (
+    AVOID_TABLE,
+    MODEL_DUMP,
+    are_equal,
+    is_plain,
+    table_change,
+)
 from awa.core.arguments.details import Details, details_of, restore, zone_of
 from awa.core.arguments.field_paths import at_place, place_of
 from awa.core.arguments.signature import Signature
@@ -33,7 +39,7 @@ from awa.core.json import plain_value
 from awa.core.outcome import Cancel, RetryAfter, Snooze, WaitForCallback
 from awa.workflows.definition import Workflow
 from awa.workflows.values.annotation import Annotation
-from awa.workflows.values.empty_models import WithEmptyModels, empty_models
+from awa.workflows.values.empty_models import empty_models
 from awa.workflows.values.exact import (
     CHANGED,
     EXACT_HINT,
@@ -171,11 +177,12 @@ class Reader:
         self.read = self._type.read
         self.omitted_keys = self._type.omitted_keys
         self.annotation = Annotation(self.adapter.core_schema)
-        self.reported_fields: set[str] = set()  # the empty fields that the log has named
 
     @property
     def remedy(self) -> str:
         """The advice for a function whose result this type doesn't restore."""
+        if self.annotation.has_tables:
+            return AVOID_TABLE
         if self.annotation.has_models:
             return (
                 f"for a library's model, return its {MODEL_DUMP} and change the return type to "
@@ -202,24 +209,18 @@ class Reader:
                 return value
             if CHANGED in classes and self._is_marked_for_empty_model(reading, classes):
                 return reading
-        raise self._changed(classes.split()[0], classes.partition(f"{CHANGED} ")[2])
+        name = classes.split()[0].rpartition(":")[2]
+        raise self._changed(name, classes.partition(f"{CHANGED} ")[2])
 
     def _is_marked_for_empty_model(self, value: object, classes: str) -> bool:
-        """Return whether 0.10.0 has marked a child's result as changed for an emptied field."""
-        return any(
+        """Return whether 0.10.0 has marked a child's result as changed for an emptied field.
+
+        Today's marks begin with the module of the class.
+        """
+        return ":" not in classes.split(maxsplit=1)[0] and any(
             classes.endswith(change_mark(empty.place)) and empty.owners <= set(classes.split())
             for empty in empty_models(self.annotation, value)
         )
-
-    def describe_child(self, value: object, text: bytes, omitted: Keys | None) -> Stored:
-        """Like `describe`, but a child's result may have fields that JSON empties."""
-        try:
-            return self.describe(value, text, omitted)
-        except ClassChanged:
-            readings = self._readings(text, omitted)
-            if not any(any(empty_models(self.annotation, reading)) for reading in readings):
-                raise
-        return self._closest(value, text, omitted, WithEmptyModels(self.adapter.core_schema))
 
     def describe(self, value: object, text: bytes, omitted: Keys | None) -> Stored:
         """Return what a replay needs besides the JSON of a value. Raises ClassChanged."""
@@ -236,16 +237,14 @@ class Reader:
             with suppress(ValueError):
                 if is_same(value, (stored := self.stored_as(value, text, classes, omitted)).value):
                     return stored
-        return self._closest(value, text, omitted, self.annotation)
+        return self._closest(value, text, omitted)
 
-    def _closest(
-        self, value: object, text: bytes, omitted: Keys | None, annotation: Annotation
-    ) -> Stored:
+    def _closest(self, value: object, text: bytes, omitted: Keys | None) -> Stored:
         """Return an inexact form of a value that the annotation accepts. Raises ClassChanged."""
         readings = list(self._readings(text, omitted))
         kinds = (type(value), type(plain_value(value)))
         closest = readings[0]
-        accepts = annotation.accepts
+        accepts = self.annotation.accepts
         for classes in (
             None,
             *(classes_of(reading) for reading in readings if type(reading) in kinds),
@@ -255,10 +254,12 @@ class Reader:
                     value, text, classes, omitted, builds=self.annotation.has_any
                 )
                 if accepts(value, closest := stored.value):
-                    if self.annotation.has_tables:
-                        report_tables(value, closest)
+                    if self.annotation.has_tables and (change := table_change(value, closest)):
+                        place = change.place.lstrip(".")
+                        break
                     return stored
-        place = place_of(lambda original, read: not accepts(original, read), value, closest)
+        else:
+            place = place_of(lambda original, read: not accepts(original, read), value, closest)
         raise self._changed(type(value).__name__, place)
 
     def stored_as(

@@ -51,7 +51,7 @@ async def test_results_come_back_as_json_values(client: awa.AsyncClient, world: 
     assert await world.fetch("SELECT count(*) FROM awa.finished_jobs") == (0,)
 
 
-async def test_unstorable_result_fails_the_job_without_a_retry(client: awa.AsyncClient) -> None:
+async def test_unstorable_result_is_an_error_for_its_reader(client: awa.AsyncClient) -> None:
     circular: list[object] = []
     circular.append(circular)
     values = {
@@ -63,19 +63,19 @@ async def test_unstorable_result_fails_the_job_without_a_retry(client: awa.Async
         "surrogate": "\ud800",
     }
     for why, job in zip(values, await run(client, *values.values()), strict=True):
-        with pytest.raises(awa.JobFailed, match=why) as failed:
+        with pytest.raises(awa.ValidationError, match=why):
             await client.result(job)
-        assert (failed.value.job.state, failed.value.job.attempt) == ("failed", 1)
-    with pytest.raises(awa.TerminalError, match="too large"):
-        await testing.run_job(client, Pick())
+        ended = await client.wait_job(job)
+        assert (ended.state, ended.attempt, ended.result) == ("completed", 1, None)
+    assert (await testing.run_job(client, Pick())).outcome == "completed"
 
 
-async def test_result_that_the_database_rejects_fails_its_job(
+async def test_result_that_the_database_rejects_is_an_error_for_its_reader(
     client: awa.AsyncClient, world: World
 ) -> None:
     await world.conn.execute("ALTER TABLE awa.job_results ADD CHECK (value::text <> '13')")
     (job,) = await run(client, 13)
-    with pytest.raises(awa.JobFailed, match="could not be stored"):
+    with pytest.raises(awa.ValidationError, match="has completed, but its result can't be stored"):
         await client.result(job, timeout=0)
 
 

@@ -22,6 +22,7 @@ from typing import Any, NamedTuple, Unpack
 from uuid import UUID
 
 from awa.apps.worker.attempts.follow_ups import make_follow_up
+from awa.apps.worker.attempts.return_values import encode_returned
 from awa.apps.worker.attempts.stacks import stack_of_thread
 from awa.apps.worker.processes.channel import (
     SYNC_INTERVAL_S,
@@ -32,13 +33,11 @@ from awa.apps.worker.running.flask_contexts import own_flask_context
 from awa.apps.worker.running.lifespans import in_this_thread
 from awa.apps.worker.running.sqlalchemy_cursors import ENGINE_MODULE, watch_engines
 from awa.apps.worker.running.sqlalchemy_sessions import ORM_MODULE, ThreadSessions, watch_sessions
-from awa.apps.worker.support import workflow_parts
 from awa.apps.worker.support.exceptions import is_port_taken
 from awa.apps.worker.support.frameworks import prepare_frameworks
 from awa.core import json
 from awa.core.arguments.signature import Signature
 from awa.core.callback import CallbackToken
-from awa.core.engine.working.results import EncodedResult, encode_result
 from awa.core.errors import Conflict, text_of
 from awa.core.interpreter.cycles import frames_of, free_unused
 from awa.core.job import CURRENT_JOB, Job
@@ -199,12 +198,8 @@ def _run(
 
 def _encoded(value: object, signature: Signature | None, job: Job[Any]) -> object:
     """Convert a result to JSON here, so that an oversized result never reaches the worker."""
-    text = encode_result(value)
-    if signature is not None and workflow_parts.PARENT_KEY in job.metadata:
-        writes = workflow_parts.ResultClasses.of(signature, value, text, converts=True)
-        if writes is not None:
-            return EncodedResult(text, writes)
-    return json.loads(text)
+    encoded = encode_returned(value, signature, job.metadata)
+    return json.loads(encoded.text) if encoded.writes is None else encoded
 
 
 async def _awaited(value: Awaitable[object]) -> object:

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar, cast
 from uuid import UUID
 
 from awa.apps.worker.attempts.attempt import Attempt, StopReason, WorkerLedger
+from awa.apps.worker.attempts.return_values import encode_returned
 from awa.apps.worker.attempts.stacks import stack_of_handler
 from awa.apps.worker.processes.channel import (
     SYNC_INTERVAL_S,
@@ -32,10 +33,9 @@ from awa.apps.worker.running.lifespans import Lifespans
 from awa.apps.worker.running.workflows import journals_in
 from awa.apps.worker.support.frameworks import prepare_frameworks
 from awa.apps.worker.support.threads import Threads, from_thread
-from awa.core import json
+from awa.core.arguments.signature import Signature
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
-from awa.core.engine.working.results import encode_result
 from awa.core.errors import AwaError, DatabaseError
 from awa.core.job import CURRENT_JOB
 from awa.core.query.redaction.job_secrets import JobSecrets
@@ -138,7 +138,7 @@ class _Server:
             CURRENT_JOB.set(job)
             on_loop = OnLoop(asyncio.current_task())
             result = await call_handler(attempt, task, job, on_loop, self._threads)
-            reply = _pack_result(result)
+            reply = _pack_result(result, task.signature, attempt)
         except BaseException as problem:
             attempt.free_variables(problem)
             reply = None if isinstance(problem, asyncio.CancelledError) else pack_error(problem)
@@ -175,14 +175,14 @@ class _Server:
         return unpack(await asyncio.wrap_future(self._link.ask("call", number, name, args)))
 
 
-def _pack_result(result: object) -> Reply:
+def _pack_result(result: object, signature: Signature | None, attempt: Attempt) -> Reply:
     """Return a handler's result with its classes if possible, because workflows keep them."""
     if isinstance(result, BaseException):
         return pack_error(result)
     with suppress(Exception):
         pickle.loads(pickle.dumps(result))
         return Reply(result)
-    return Reply(json.loads(encode_result(result)))
+    return Reply(encode_returned(result, signature, attempt.row.metadata))
 
 
 class _Worker:

@@ -29,6 +29,8 @@ from awa.apps.worker.processes.permits import Permit, Permits
 from awa.apps.worker.processes.replies import Reply, reply_of, unpack
 from awa.apps.worker.running.timeouts import timeout_in_process
 from awa.apps.worker.support.exceptions import ProcessDied
+from awa.core import json
+from awa.core.engine.working.results import EncodedResult
 from awa.core.job import HANDLER_FIELDS, Job
 from awa.core.tasks.task import Task, Tasks
 
@@ -120,7 +122,11 @@ class Processes:
                 self._idle.append(process)
             else:  # it is used up, or was started while other handlers waited
                 process.disconnect()
-        return unpack(reply)
+        value = unpack(reply)
+        if type(value) is EncodedResult and value.text != b"null":
+            attempt.note_result(value)
+            return json.loads(value.text)  # middleware gets the JSON value
+        return value
 
     async def close(self, timeout_s: float) -> None:
         """End all processes. Idle ones get time for their lifespans and exit handlers."""
