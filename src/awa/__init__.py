@@ -67,7 +67,6 @@ if TYPE_CHECKING:
     from awa.batch.rows import BulkPreview, Operation
     from awa.batch.selecting.plan import PlanExpired
     from awa.batch.submitting.drift import PlanDrifted
-    from awa.core.arguments.changed_values import ArgumentWarning
     from awa.core.callback import CallbackFailed, CallbackRetried, CallbackTimedOut, CallbackToken
     from awa.core.context import before_enqueue
     from awa.core.fleet.placement import KeyMoved
@@ -113,7 +112,6 @@ else:
             "awa.batch.rows": ["BulkPreview", "Operation"],
             "awa.batch.selecting.plan": ["PlanExpired"],
             "awa.batch.submitting.drift": ["PlanDrifted"],
-            "awa.core.arguments.changed_values": ["ArgumentWarning"],
             "awa.core.callback": [
                 "CallbackFailed",
                 "CallbackRetried",
@@ -159,7 +157,6 @@ else:
     )
 
 __all__ = [
-    "ArgumentWarning",
     "AsyncClient",
     "AwaError",
     "BulkPreview",

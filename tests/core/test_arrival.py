@@ -1,9 +1,8 @@
-"""An argument arrives unchanged, or enqueueing warns."""
+"""An argument arrives unchanged, or the call is refused."""
 
 import enum
 import math
 import random
-import warnings
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field, fields, is_dataclass, make_dataclass
@@ -19,11 +18,11 @@ import pydantic
 import pytest
 
 import awa
-from awa import ArgumentWarning
 from awa.core.arguments.payload import decoder
 from awa.core.arguments.signature import restore_details
 from awa.core.arguments.stable_types import check_of_class
 from awa.core.tasks.prepare import prepare
+from awa.testing import drain, eager, run_job
 
 BERLIN = datetime(2027, 3, 27, 9, tzinfo=ZoneInfo("Europe/Berlin"))
 ID = UUID(int=7)
@@ -106,8 +105,8 @@ def described(value):
         return type(value), [described(getattr(value, one.name)) for one in fields(value)]
     if isinstance(value, dict):
         return type(value), described(list(value.items()))
-    if isinstance(value, list | tuple | set):
-        return type(value), list(map(described, value))
+    if isinstance(value, list | tuple | set):  # a tuple may become a list
+        return list if type(value) is tuple else type(value), list(map(described, value))
     return type(value), repr(value)
 
 
@@ -121,14 +120,19 @@ def through_function(hint, value):
     return restore_details(read, options.get("metadata", {}))["given"]
 
 
+def received(args):
+    text, options = prepare(args, {})
+    return restore_details(decoder(type(args))(text), options.get("metadata", {}))
+
+
 def through_dataclass(hint, value):
     holder = make_dataclass("Holder", [("given", hint)])
-    return decoder(holder)(prepare(holder(value), {}).args_json).given
+    return received(holder(value)).given
 
 
 def through_model(hint, value):
     holder = pydantic.create_model("Holder", given=(hint, ...))
-    return decoder(holder)(prepare(holder.model_construct(given=value), {}).args_json).given
+    return received(holder.model_construct(given=value)).given
 
 
 def through_dict(hint, value):
@@ -136,21 +140,24 @@ def through_dict(hint, value):
 
 
 @pytest.mark.parametrize("way", [through_function, through_dataclass, through_model, through_dict])
-def test_enqueueing_warns_exactly_if_the_value_changes(way):
+def test_enqueueing_refuses_exactly_the_values_that_would_change(way, monkeypatch):
     chance, seen = random.Random(20), Counter()
     for _ in range(300):
         hint, value = example(chance)
-        with warnings.catch_warnings(record=True) as caught:
-            warnings.simplefilter("always")
+        with monkeypatch.context() as unchecked:
+            for module in ("payload", "signature"):
+                unchecked.setattr(f"awa.core.arguments.{module}.refuse_changes", lambda *_: None)
             try:
                 has_changed = described(way(hint, value)) != described(value)
             except pydantic.ValidationError:  # the worker can't read it
                 has_changed = True
             except (awa.ValidationError, ValueError):
                 continue
-        texts = [str(one.message) for one in caught if one.category is ArgumentWarning]
-        assert bool(texts) == has_changed, (hint, value, texts)
-        assert all("argument given" in text for text in texts)
+        if has_changed:
+            with pytest.raises(awa.ValidationError, match="argument given"):
+                way(hint, value)
+        else:
+            way(hint, value)
         seen[has_changed] += 1
     assert min(seen[True], seen[False]) >= 10
 
@@ -164,18 +171,22 @@ def test_enqueueing_warns_exactly_if_the_value_changes(way):
         (float, 1, 1.0),
         (list[int], (1,), [1]),
         (Line, {"count": 1}, Line(1)),
+        (dict, {"pair": (1, (2,))}, {"pair": [1, [2]]}),
     ],
 )
-def test_conversion_to_the_annotated_type_does_not_warn(hint, value, arrives):
+def test_conversion_to_the_annotated_type_is_accepted(hint, value, arrives):
     assert through_function(hint, value) == arrives
 
 
 @pytest.mark.parametrize(
     ("hint", "value", "words"),
     [
-        (dict, {17: "hunter2"}, r"keys as text; .* dict\[int, str\]"),
-        (set[datetime], {BERLIN}, "fixed offset .*; pass the time in UTC"),
-        (dict, {"hunter2": Decimal(1)}, "str instead of Decimal; annotate"),
+        (dict, {17: "hunter2"}, r"keys as text .* dict\[int, str\]"),
+        (set[datetime], {BERLIN}, "fixed offset .*pass the time in UTC"),
+        (dict, {"hunter2": Decimal(1)}, r"str instead of Decimal .* dict\[str, Decimal\]"),
+        (list, [({"a": ID},)], r"list\[tuple\[dict\[str, UUID\], \.\.\.\]\]"),
+        (Any, Point(1), "list instead of Point"),
+        (Line, GiftLine(1, "hunter2"), "Line instead of GiftLine .* such as GiftLine"),
         (date, datetime(2027, 1, 1, tzinfo=UTC), "date instead of datetime"),
         (float, 2**62 + 1, "float instead of int"),
         (datetime, BERLIN.replace(tzinfo=None, fold=1), "fold"),
@@ -183,10 +194,33 @@ def test_conversion_to_the_annotated_type_does_not_warn(hint, value, arrives):
         (Line, {"count": 1, "note": "hunter2"}, "without some of its keys"),
     ],
 )
-def test_warning_names_the_parameter_and_the_remedy_but_no_value(hint, value, words):
-    with pytest.warns(ArgumentWarning, match=f"argument given.* of echo .*{words}") as caught:
+def test_error_names_the_parameter_and_the_remedy_but_no_value(hint, value, words):
+    with pytest.raises(awa.ValidationError, match=f"argument given.* of echo .*{words}") as caught:
         through_function(hint, value)
-    assert "hunter2" not in str(caught[0].message)
+    assert "hunter2" not in str(caught.value)
+    assert caught.value.fields[0].field.startswith("given")
+
+
+def test_default_tuple_stays_a_tuple():
+    client = awa.AsyncClient()
+
+    @client.task
+    def is_tuple(given=(1,)) -> bool:
+        return type(given) is tuple
+
+    with eager(client):
+        assert is_tuple.result_sync(is_tuple.enqueue_sync()) is True
+
+
+def test_dump_of_a_model_may_have_its_computed_fields():
+    class Square(pydantic.BaseModel):
+        side: int
+
+        @pydantic.computed_field
+        def area(self) -> int:
+            return self.side**2
+
+    assert through_function(Square, Square(side=2).model_dump()) == Square(side=2)
 
 
 @dataclass
@@ -212,8 +246,8 @@ class Login(pydantic.BaseModel):
 
 
 @pytest.mark.parametrize("args", [Hidden("a"), Doubled(1)])
-def test_object_whose_class_changes_a_field_warns(args):
-    with pytest.warns(ArgumentWarning, match="another value"):
+def test_object_whose_class_changes_a_field_is_refused(args):
+    with pytest.raises(awa.ValidationError, match="another value"):
         prepare(args, {})
 
 
@@ -238,13 +272,12 @@ def holding(hint, value):
         (holding(Any, pydantic.SecretStr("hunter2")), "held"),
     ],
 )
-def test_secret_in_an_object_warns_that_asterisks_arrive(args, place):
-    with pytest.warns(ArgumentWarning) as caught:
+def test_secret_in_an_object_is_refused(args, place):
+    with pytest.raises(awa.ValidationError) as caught:
         prepare(args, {"kind": "log_in"})
-    [warning] = caught
-    assert str(warning.message) == (
-        f"argument {place} of log_in will arrive as asterisks instead of the secret; "
-        "pass the name of the secret, and look it up in the task"
+    assert str(caught.value) == (
+        f"argument {place} of log_in would arrive as asterisks instead of the secret "
+        "(pass the name of the secret, and look it up in the task)"
     )
 
 
@@ -258,18 +291,16 @@ def test_secret_in_an_object_warns_that_asterisks_arrive(args, place):
         (make_dataclass("Holder", [("held", Upload)])(Upload(token="a")), "held.token"),
     ],
 )
-def test_required_excluded_field_warns_that_every_attempt_fails(args, place):
-    with pytest.warns(ArgumentWarning) as caught:
+def test_required_excluded_field_is_refused(args, place):
+    with pytest.raises(awa.ValidationError) as caught:
         prepare(args, {"kind": "upload"})
-    [warning] = caught
-    assert str(warning.message) == (
-        f"argument {place} of upload will arrive without a value, so every attempt will fail; "
-        "give the field a default, or remove exclude=True"
+    assert str(caught.value) == (
+        f"argument {place} of upload would arrive without a value, so every attempt will fail "
+        "(give the field a default, or remove exclude=True)"
     )
 
 
-@pytest.mark.filterwarnings("error")
-def test_excluded_field_that_the_worker_can_fill_does_not_warn():
+def test_excluded_field_that_the_worker_can_fill_is_accepted():
     class WithDefault(pydantic.BaseModel):
         token: str = pydantic.Field(default="", exclude=True)
 
@@ -284,39 +315,96 @@ def test_excluded_field_that_the_worker_can_fill_does_not_warn():
     assert check_of_class(WithDefault)([WithDefault(token="a")])  # so it isn't read back
 
 
-def test_dict_does_not_warn_if_its_handler_restores_the_types():
+def test_dict_is_accepted_if_its_handler_restores_the_types():
     client = awa.AsyncClient()
     client.task(Customer, kind="greet")(lambda job: None)
     assert prepare({"since": BERLIN.astimezone(UTC)}, {"kind": "greet"}, client.tasks)
-    with pytest.warns(ArgumentWarning, match="since"):
-        prepare({"since": BERLIN}, {"kind": "greet"}, client.tasks)
+    with pytest.raises(awa.ValidationError, match="since"):
+        prepare({"since": BERLIN}, {"kind": "greet"})
 
 
-async def test_every_way_to_enqueue_warns_at_its_caller_and_stores_the_job(database_url):
+@dataclass
+class Meeting:
+    since: datetime
+
+
+@pytest.mark.parametrize("kind", [Customer, Meeting])
+@pytest.mark.parametrize("zones", [["Europe/Berlin"] * 2, ["UTC", "Europe/Berlin", "Asia/Tokyo"]])
+async def test_time_in_an_argument_object_keeps_its_zone(client, kind, zones):
+    times = [BERLIN.astimezone(ZoneInfo(zone)) for zone in zones]
+    client.task(kind, kind="meet")(lambda job: described(job.args.since)[1:])
+    jobs = await client.insert_many([kind(since=time) for time in times])
+    jobs += await client.insert_many([{"since": time} for time in times], kind="meet")
+    jobs += [await client.insert(kind(since=time)) for time in times]
+    await drain(client)
+    expected = [list(described(time)[1:]) for time in times]
+    assert [await client.result(job) for job in jobs] == expected * 3
+
+
+async def test_every_way_to_enqueue_refuses_each_time_and_stores_nothing(client, database_url):
     args = Loose({"id": ID})
-    async with awa.AsyncClient(database_url) as client:
-        task = client.task(lambda stock: None, kind="count")
-        with (  # noqa: PT031
-            awa.Client(database_url) as blocking,
-            psycopg.connect(database_url) as conn,
-            pytest.warns(ArgumentWarning) as caught,
-        ):
-            await task.enqueue({17: 3})
-            task.enqueue_sync({17: 3})
-            await task.enqueue_many([({17: 3},)])
-            await client.insert({"stock": {17: 3}}, kind="count")
-            await client.insert(args)
-            await client.insert_many([Loose(), args, args])
-            await client.insert_many([awa.Draft(args, priority=1)])
-            blocking.insert(args)
-            blocking.insert_many([{"id": ID}], kind="any")
-            awa.bridge.insert_job_sync(conn, args)
-            awa.bridge.insert_many_jobs_sync(conn, [args])
-        assert len(await client.list_jobs()) == 13
-    first = caught[0].lineno
-    assert [(one.filename, one.lineno - first) for one in caught] == [
-        (__file__, n) for n in range(11)
-    ]
+    task = client.task(lambda stock: None, kind="count")
+
+    async def blocking_call(function, *given, **options):
+        function(*given, **options)
+
+    with awa.Client(database_url) as blocking, psycopg.connect(database_url) as conn:
+        for call in 2 * [
+            lambda: task.enqueue({17: 3}),
+            lambda: task.enqueue_many([({},), ({17: 3},)]),
+            lambda: client.insert({"stock": {17: 3}}, kind="count"),
+            lambda: client.insert(args),
+            lambda: client.insert_many([Loose(), args]),
+            lambda: client.insert_many([awa.Draft(args, priority=1)]),
+            lambda: client.set_cron_job("nightly", "0 3 * * *", args),
+            lambda: run_job(client, {"stock": {17: 3}}, kind="count"),
+            lambda: blocking_call(task.draft, {17: 3}),
+            lambda: blocking_call(task.enqueue_sync, {17: 3}),
+            lambda: blocking_call(client.periodic, "nightly", "0 3 * * *", args),
+            lambda: blocking_call(blocking.insert, args),
+            lambda: blocking_call(blocking.insert_many, [{}, {"id": ID}], kind="any"),
+            lambda: blocking_call(awa.bridge.insert_job_sync, conn, args),
+            lambda: blocking_call(awa.bridge.insert_many_jobs_sync, conn, [Loose(), args]),
+        ]:
+            with pytest.raises(awa.ValidationError, match="would arrive"):
+                await call()
+    assert await client.list_jobs() == []
+
+
+async def test_error_of_a_bulk_insert_names_the_job(client):
+    with pytest.raises(awa.ValidationError) as caught:
+        await client.insert_many([*[Loose()] * 500, Loose({"id": ID})])
+    assert [problem.field for problem in caught.value.fields] == ["jobs[500].extra[…]"]
+
+
+async def test_follow_ups_and_children_are_refused(client):
+    count = client.task(lambda stock: None, kind="count")
+
+    @client.task
+    async def follow(job: awa.Job) -> None:
+        job.follow_up(Loose({"id": ID}))
+
+    @client.workflow
+    async def flow() -> None:
+        await count.run({17: 3})
+
+    for task in follow, flow:
+        with pytest.raises(awa.AwaError, match="would arrive"):
+            await run_job(client, task.draft())
+
+
+async def test_payload_of_a_callback_must_be_json(client):
+    @client.task
+    async def ask(job: awa.Job) -> awa.WaitForCallback:
+        tokens.append(await job.register_callback())
+        return awa.WaitForCallback(tokens[0])
+
+    tokens = []
+    await ask.enqueue()
+    await drain(client)
+    with pytest.raises(awa.ValidationError, match="str instead of datetime"):
+        await client.resume_external(tokens[0].id, {"at": BERLIN})
+    await client.complete_external(tokens[0].id, {"pair": (1, 2)})
 
 
 class Untyped(pydantic.BaseModel):
@@ -324,9 +412,9 @@ class Untyped(pydantic.BaseModel):
 
 
 @pytest.mark.parametrize("value", [math.nan, [math.inf], {"mean": -math.inf}])
-def test_number_that_a_model_writes_as_null_is_reported(value):
+def test_number_that_a_model_writes_as_null_is_refused(value):
     for args in (Untyped(given=value), Untyped(given=Untyped(given=value))):
-        with pytest.warns(ArgumentWarning, match="argument given"):
+        with pytest.raises(awa.ValidationError, match="argument given"):
             prepare(args, {})
 
 

@@ -128,7 +128,6 @@ async def test_signal_that_would_change_is_refused(client, payload):
     assert "123456" not in str(refused.value)
 
 
-@pytest.mark.filterwarnings("ignore::awa.ArgumentWarning")
 @pytest.mark.parametrize(
     "state",
     [{"order": GiftOrder()}, {"price": Price(cents=1)}, {"any": {1: 2}}],
@@ -139,7 +138,7 @@ async def test_state_that_would_change_does_not_continue_as_new(offline, state):
     async def flow(order: Order | None = None, price: Price | None = None, any=None):
         await awa.continue_as_new(**state)
 
-    with pytest.raises(awa.WorkflowError, match="would change in JSON"):
+    with pytest.raises(awa.WorkflowError, match=r"argument .* would arrive"):
         await run_job(offline, flow.draft())
 
 

@@ -87,7 +87,6 @@ async def test_changed_result_of_a_child_needs_a_new_workflow(client):
     assert "enqueue a new workflow" in job.errors[-1]["error"]
 
 
-@pytest.mark.filterwarnings("error::awa.ArgumentWarning")
 @pytest.mark.parametrize("name", ["subclass", "unknown literal", "any model"])
 async def test_unrestorable_argument_recommends_model_dump(client, name):
     hint, value = RESPONSES[name]
@@ -95,14 +94,14 @@ async def test_unrestorable_argument_recommends_model_dump(client, name):
     @client.task
     async def save(response: hint): ...
 
-    with pytest.raises(awa.ArgumentWarning if name == "subclass" else awa.ValidationError) as error:
+    with pytest.raises(awa.ValidationError) as error:
         await save.enqueue(value)
     assert ADVICE in str(error.value)
 
 
 @pytest.mark.parametrize("fields", [{"parsed": SUMMARY, "reason": "new"}, {"parsed": SUMMARY}])
 async def test_unrestorable_argument_object_recommends_model_dump(client, fields):
-    with pytest.warns(awa.ArgumentWarning, match="model_dump"):
+    with pytest.raises(awa.ValidationError, match="model_dump"):
         await client.insert(AnyModel.model_construct(**fields))
 
 

@@ -13,8 +13,6 @@ from awa.testing import drain, run_job
 from tests.fixtures import values
 from tests.fixtures.values import NESTINGS, RESULTS, TABLE, Box, Contact, Lead, described
 
-pytestmark = pytest.mark.filterwarnings("error::awa.ArgumentWarning")
-
 
 def expected_of(row):
     return row.value if row.arrives is None else row.arrives
@@ -145,6 +143,7 @@ async def arrival(client, path, hint, value):
     if path == "signal":
         await client.signal(job, "go", value)
     await drain(client)
+    await client.result(job, 0)
     return seen[-1]
 
 
@@ -163,7 +162,7 @@ async def test_signal_keeps_a_computed_field_for_another_type(client):
 
 
 @pytest.mark.parametrize("path", ["argument", "step", "child", "signal"])
-async def test_table_model_warns_of_its_unconverted_field(client, path):
+async def test_table_model_with_an_unconverted_field_is_refused(client, path):
     @client.task
     async def save(record: values.Record): ...
 
@@ -174,7 +173,7 @@ async def test_table_model_warns_of_its_unconverted_field(client, path):
             return await run_job(client, save.draft(record))
         return await arrival(client, path, values.Record, record)
 
-    with pytest.warns(awa.ArgumentWarning, match=r"\.key .*str instead of UUID; a table model"):
+    with pytest.raises(awa.AwaError, match="key"):
         await send()
 
 

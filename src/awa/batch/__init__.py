@@ -18,6 +18,8 @@ if TYPE_CHECKING:
     from awa.batch.gates.approval import in_words as approval_in_words
     from awa.batch.gates.trial import in_words as trial_in_words
     from awa.batch.kinds import KINDS, Kind
+    from awa.batch.kinds.argument_mismatches import ArgumentMismatch, CallForm, misfits_of_call
+    from awa.batch.kinds.call_metadata import details_at
     from awa.batch.kinds.effects import Effect
     from awa.batch.operation import throttle_in_words
     from awa.batch.previewing.outline import outline as preview_outline
@@ -41,6 +43,12 @@ else:
             "awa.batch.gates.approval": ["in_words as approval_in_words"],
             "awa.batch.gates.trial": ["in_words as trial_in_words"],
             "awa.batch.kinds": ["KINDS", "Kind"],
+            "awa.batch.kinds.argument_mismatches": [
+                "ArgumentMismatch",
+                "CallForm",
+                "misfits_of_call",
+            ],
+            "awa.batch.kinds.call_metadata": ["details_at"],
             "awa.batch.kinds.effects": ["Effect"],
             "awa.batch.operation": ["throttle_in_words"],
             "awa.batch.previewing.outline": ["outline as preview_outline"],
@@ -67,7 +75,9 @@ __all__ = [
     "FLEET",
     "KINDS",
     "THREAD_GOES_ON",
+    "ArgumentMismatch",
     "Bulk",
+    "CallForm",
     "Consequence",
     "Effect",
     "Kind",
@@ -81,9 +91,11 @@ __all__ = [
     "complete_id",
     "consequences_of_job",
     "consequences_of_rule",
+    "details_at",
     "headline",
     "jobs_taken_from_queue",
     "jobs_taken_from_rule",
+    "misfits_of_call",
     "outline_lines",
     "preview_operation",
     "preview_outline",

@@ -22,6 +22,7 @@ from uuid import UUID
 import orjson
 
 from awa.core import json
+from awa.core.arguments.changed_values import are_equal, changes, refuse_changes
 from awa.core.callback import Action, check_action, check_callback_id, check_timeout
 from awa.core.checks import check_actor
 from awa.core.db import run
@@ -284,7 +285,7 @@ ERROR_MAX_CHARS: Final = 4_000
 def check_payload(payload: object, *, field: str = "payload") -> Any:
     """Return the payload as plain JSON values.
 
-    At most 1 MiB, and without NUL, which jsonb rejects.
+    At most 1 MiB, without NUL, which jsonb rejects, and without values that JSON would change.
     """
     try:
         written = json.dumps({field: payload})
@@ -297,7 +298,12 @@ def check_payload(payload: object, *, field: str = "payload") -> Any:
             field, f"at most {PAYLOAD_MAX_BYTES} bytes, got {len(written)}",
             hint="store the document elsewhere, and send where it is",
         )  # fmt: skip
-    return json.loads(written)[field]
+    read = json.loads(written)[field]
+    if not are_equal(payload, read):
+        remedy = "convert it to JSON values, such as text"
+        found = changes(payload, read, field)
+        refuse_changes("the response", (change._replace(remedy=remedy) for change in found))
+    return read
 
 
 def check_error(error: object) -> dict[str, Any] | None:

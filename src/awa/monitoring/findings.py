@@ -86,7 +86,9 @@ class Finding:
 
     def for_notice(self) -> dict[str, Any]:
         """Return the finding as a notice stores it."""
-        return self.json() | {"job_id": self.job_id or self._example_id}
+        # That command contains the arguments of jobs, which don't belong in a notice.
+        command = "" if self.suggests("cron", "set") else self.command
+        return self.json() | {"job_id": self.job_id or self._example_id, "command": command}
 
     def with_commands(self, rewrite: Callable[[str], str]) -> "Finding":
         """Return the finding with each text rewritten that may suggest a command."""

@@ -14,8 +14,6 @@ import awa
 from awa.testing import drain, run_job
 from tests.fixtures.clocks import frozen_at
 
-pytestmark = pytest.mark.filterwarnings("error::awa.ArgumentWarning")
-
 
 class Patch(pydantic.BaseModel):
     name: str | None = None
@@ -142,7 +140,7 @@ async def enqueue_with_times(client, at, span):
     job = await remind.options(**options).enqueue(at, at.date())
     await client.insert_many([Reminder(at), awa.Draft(Reminder(at), **options)])
     await client.insert_many([Reminder(at)] * 2, run_at=at)
-    await remind.options(delay=span, expires=span, queue="later").enqueue(at, at.date())
+    await remind.options(delay=span, expires=2 * span, queue="later").enqueue(at, at.date())
     await client.preview_batch_operation("reschedule", {"run_at": at}, {"run_at_lt": at})
     assert (await client.get_job(job.id)).run_at == at
     ran = await drain(client, now=at + span, reraise=True)

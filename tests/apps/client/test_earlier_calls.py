@@ -13,8 +13,6 @@ import awa
 from awa.core.tasks.prepare import prepare
 from awa.testing import drain, run_job
 
-pytestmark = pytest.mark.filterwarnings("error::awa.ArgumentWarning")
-
 
 class Format(enum.StrEnum):
     PDF = "pdf"
@@ -205,8 +203,8 @@ def task_for(hint):
         (defaultdict[str, int], defaultdict(lambda: 5), "without its default_factory"),
     ],
 )
-def test_value_that_loses_its_class_or_setting_warns(hint, value, message):
-    with pytest.warns(awa.ArgumentWarning, match=f"argument value.* {message}"):
+def test_value_that_loses_its_class_or_setting_is_refused(hint, value, message):
+    with pytest.raises(awa.ValidationError, match=f"argument value.* {message}"):
         task_for(hint).draft(value)
 
 

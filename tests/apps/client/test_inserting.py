@@ -61,11 +61,10 @@ async def test_insert_with_a_future_run_at_creates_a_scheduled_job(client: awa.A
 async def test_arguments_can_contain_datetimes_and_uuids(client: awa.AsyncClient) -> None:
     when, who = datetime(2026, 1, 2, tzinfo=UTC), uuid4()
     job = await client.insert(HTTPRequestV2(at=when, ids=[who]))
-    with pytest.warns(awa.ArgumentWarning, match="as str instead of"):
-        plain = await client.insert({"at": when, "who": who}, kind="plain")
+    with pytest.raises(awa.ValidationError, match="as str instead of"):
+        await client.insert({"at": when, "who": who}, kind="plain")
     assert job.kind == "http_request_v2"
     assert (await client.get_job(job.id)).args == {"at": "2026-01-02T00:00:00Z", "ids": [str(who)]}
-    assert (await client.get_job(plain.id)).args["who"] == str(who)
 
 
 async def test_insert_uses_the_kind_and_queue_of_the_task(client: awa.AsyncClient) -> None:

@@ -12,8 +12,6 @@ import awa
 from awa.core.tasks.prepare import prepare
 from awa.testing import drain, run_job
 
-pytestmark = pytest.mark.filterwarnings("error::awa.ArgumentWarning")
-
 FOR_ORJSON = [
     *[(datetime, (2030, 1, 2, 3, 4, 5, 6, UTC)), (date, (2030, 1, 2)), (time, (3, 4))],
     *[(UUID, ("0" * 32,)), (float, (1.5,)), (int, (7,)), (str, ("a",))],
@@ -48,7 +46,7 @@ def test_field_and_metadata_are_stored_as_their_base_class(base, parts):
     assert own == plain
 
 
-def test_subclass_that_is_more_than_its_base_class_warns():
+def test_subclass_that_is_more_than_its_base_class_is_refused():
     class Precise(datetime):
         __hash__ = datetime.__hash__
 
@@ -56,7 +54,7 @@ def test_subclass_that_is_more_than_its_base_class_warns():
             return type(other) is Precise
 
     for hint, value in (datetime, Precise(2030, 1, 2, tzinfo=UTC)), (dict, Counter("a")):
-        with pytest.warns(awa.ArgumentWarning, match=f"instead of {type(value).__name__}"):
+        with pytest.raises(awa.ValidationError, match=f"instead of {type(value).__name__}"):
             stored(hint, value)
 
 

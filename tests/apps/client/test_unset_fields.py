@@ -13,8 +13,6 @@ from awa.core.arguments.payload import decoder, encode
 from awa.core.arguments.signature import SHAPE_KEY, read_stored
 from awa.testing import drain, run_job
 
-pytestmark = pytest.mark.filterwarnings("error::awa.ArgumentWarning")
-
 
 class Patch(BaseModel):
     name: str | None = None

@@ -95,7 +95,8 @@ class DjangoTasks(Tasks):
     def published(self) -> list[Task[Any]]:
         """Return the client's tasks, and the tasks of its backends that have been imported."""
         kinds = {task.kind for task in self}
-        return [*self, *(calls.published(self._backends, kinds) if self._backends else ())]
+        of_backends = calls.published(self._backends, kinds) if self._backends else ()
+        return [*super().published(), *of_backends]
 
     def queues(self) -> set[str]:
         """Return the queues in TASKS, and those that tasks name."""

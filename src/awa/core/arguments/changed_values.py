@@ -1,7 +1,7 @@
 """Find the arguments that would reach a handler with a different value than the caller passed.
 
 Most arguments are plain JSON values, which `is_plain` recognises quickly. Others are compared with
-what a worker will read. Warnings name types and parameters, but no values, which may be secret.
+what a worker will read. Errors name types and parameters, but no values, which may be secret.
 """
 
 from __future__ import annotations
@@ -13,14 +13,15 @@ from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from functools import cache
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 from uuid import UUID
 
 import orjson
 
 from awa.core import lazy
+from awa.core.errors import FieldProblem, ValidationError
 from awa.core.json import plain_value
-from awa.core.support.caller import warn
 
 if TYPE_CHECKING:
     import pydantic
@@ -43,18 +44,17 @@ _LOSSY_CONVERSIONS: Final = frozenset(
 )
 _COLLECTIONS: Final = (dict, list, tuple, set, frozenset)
 _LOOKUPS: Final = ("__getitem__", "__missing__", "_fields", "move_to_end")
-_SECRET_MASK: Final = "**********"  # what pydantic writes instead of a secret
+SECRET_MASK: Final = "**********"  # what pydantic writes instead of a secret
 _DEPTH_MAX_LEVELS: Final = 300  # deeper than the JSON encoders allow
 
+NAMED_MAX_CHANGES: Final = 10
+
 ZONE_LOST: Final = "with a fixed offset instead of its time zone"
+_AS_LIST: Final = "as list instead of tuple"
 MODEL_DUMP: Final = 'model_dump(mode="json")'
 PASS_DUMP: Final = f"for a library's model, pass its {MODEL_DUMP} and receive it as a dict"
-_AVOID_TABLE: Final = "a table model skips validation, so use its id, or a model without table=True"
-_ANNOTATE: Final = "annotate it with its type, or pass JSON values"
-
-
-class ArgumentWarning(UserWarning):
-    """An argument will reach the handler with a different value than it was enqueued with."""
+AVOID_TABLE: Final = "a table model skips validation, so use its id, or a model without table=True"
+_ANNOTATE: Final = "annotate it with its type, such as {}, or pass JSON values"
 
 
 class Change(NamedTuple):
@@ -63,6 +63,7 @@ class Change(NamedTuple):
     place: str
     description: str
     remedy: str
+    annotation: str = ""  # that would keep the value; it stands for `{}` in the remedy
 
 
 def per_class(function: Callable[[type[Any]], T]) -> Callable[[type[Any]], T]:
@@ -70,11 +71,21 @@ def per_class(function: Callable[[type[Any]], T]) -> Callable[[type[Any]], T]:
     return cache(function)  # type: ignore[return-value]
 
 
-def report(owner: str, changes: Iterable[Change]) -> None:
-    """Warn the caller once about each of these changes."""
-    for place, description, remedy in dict.fromkeys(changes):
-        subject = f"argument {place.lstrip('.')}" if place else "the arguments"
-        warn(ArgumentWarning(f"{subject} of {owner} will arrive {description}; {remedy}"))
+def refuse_changes(owner: str, changes: Iterable[Change]) -> None:
+    """Raise ValidationError if there is a change, except that a tuple may become a list."""
+    refused = dict.fromkeys(change for change in changes if change.description != _AS_LIST)
+    if not refused:
+        return
+    place, description, remedy, annotation = next(iter(refused))
+    subject = f"argument {place.lstrip('.')}" if place else "the arguments"
+    raise ValidationError(
+        f"{subject} of {owner} would arrive {description}",
+        hint=remedy.replace("{}", annotation),
+        fields=[
+            FieldProblem(change.place.lstrip(".") or "args", f"would arrive {change.description}")
+            for change in islice(refused, NAMED_MAX_CHANGES)
+        ],
+    )
 
 
 def with_dump_hint(remedy: str, value: object) -> str:
@@ -88,13 +99,16 @@ def is_table(kind: object) -> bool:
     return isinstance(config, dict) and bool(config.get("table"))
 
 
-def report_tables(original: object, read: object) -> None:
-    """Warn about the fields of table models that change in a result or payload."""
-    for place, description, remedy in dict.fromkeys(
-        changes(original, read, type(original).__name__)
-    ):
-        if remedy == _AVOID_TABLE:
-            warn(ArgumentWarning(f"{place} will arrive {description}; {remedy}"))
+def table_change(original: object, read: object) -> Change | None:
+    """Return the first change in a field of a table model, or None."""
+    return next(
+        (
+            change
+            for change in changes(original, read)
+            if change.remedy == AVOID_TABLE and change.description != _AS_LIST
+        ),
+        None,
+    )
 
 
 def is_plain(values: Iterable[object]) -> bool:
@@ -135,7 +149,7 @@ def follows_rules(moment: datetime | time) -> bool:
 
 
 def confusions(original: Any, read: Any) -> Iterator[tuple[str, str]]:
-    """Yield the changes that are too serious for a warning, each with a hint."""
+    """Yield the values that are read as another class or as a default, each with a hint."""
     name = type(original).__name__
     pairs: list[tuple[object, object]] = []
     if type(read) is pydantic.BaseModel:
@@ -171,9 +185,7 @@ def changes(original: Any, read: Any, place: str = "") -> Iterator[Change]:
         read = plain_value(read)
     kind: Any = type(original)
     if kind is not type(read):
-        is_listed = isinstance(original, Iterator) and type(read) is list
-        if not is_listed and not (kind is int and type(read) is float and original == read):
-            yield _masked_secret(original, read, place) or _other_type(original, read, place)
+        yield from _of_other_type(original, read, place)
     elif kind in _SCALARS:
         if original != read:
             yield _other_value(place)
@@ -189,6 +201,15 @@ def changes(original: Any, read: Any, place: str = "") -> Iterator[Change]:
         yield from _in_collection(original, read, place)
     elif _is_different(original, read):
         yield _masked_secret(original, read, place) or _other_value(place)
+
+
+def _of_other_type(original: Any, read: Any, place: str) -> Iterator[Change]:
+    is_listed = isinstance(original, Iterator) and type(read) is list
+    if type(original) is tuple and type(read) is list:
+        yield Change(place, _AS_LIST, "")
+        yield from _in_collection(original, read, place)
+    elif not is_listed and not (type(original) is int and type(read) is float and original == read):
+        yield _masked_secret(original, read, place) or _other_type(original, read, place)
 
 
 def _as_base(value: Any) -> Any:
@@ -209,7 +230,7 @@ def _in_fields(original: Any, read: Any, names: Iterable[str], place: str) -> It
         after = getattr(read, name, None)
         if not (type(before) is type(after) and type(before) in _SCALARS and before == after):
             for change in changes(before, after, f"{place}.{name}"):
-                yield change._replace(remedy=_AVOID_TABLE) if is_table(type(original)) else change
+                yield change._replace(remedy=AVOID_TABLE) if is_table(type(original)) else change
     if isinstance(original, pydantic.BaseModel) and original.__pydantic_extra__:
         yield from named_changes(original.__pydantic_extra__, read.__pydantic_extra__, place)
 
@@ -248,12 +269,12 @@ def _in_collection(original: Any, read: Any, place: str) -> Iterator[Change]:
         return
     yield from _lost_setting(original, read, place)
     if len(original) != len(read):
-        yield Change(place, "without some of its items", _ANNOTATE)
+        yield Change(place, "without some of its items", _ANNOTATE, _annotation(original))
         return
+    collection = original
     if isinstance(original, Mapping):
         if original.keys() != read.keys() or _key_types(original) != _key_types(read):
-            remedy = "use text keys, or annotate their type, as in dict[int, str]"
-            yield Change(place, "with its keys as text", remedy)
+            yield Change(place, "with its keys as text", _ANNOTATE, _annotation(original))
         elif any(isinstance(key, datetime) for key in original):
             yield from changes(list(original), list(read), place)
         original = original.values()
@@ -264,7 +285,22 @@ def _in_collection(original: Any, read: Any, place: str) -> Iterator[Change]:
     inside = f"{place}[…]"
     for before, after in zip(original, read, strict=True):
         if not (type(before) is type(after) and type(before) in _SCALARS and before == after):
-            yield from changes(before, after, inside)
+            for change in changes(before, after, inside):
+                if change.annotation and "." not in change.place.removeprefix(inside):
+                    yield change._replace(annotation=_annotation(collection, change.annotation))
+                else:  # the annotation belongs to a field
+                    yield change
+
+
+def _annotation(value: Any, items: str = "") -> str:
+    """Return an annotation for a value, as far as its first item shows."""
+    name = type(value).__name__
+    if type(value) not in _COLLECTIONS or not value:
+        return name
+    first = next(iter(value))
+    if type(value) is dict:
+        return f"dict[{type(first).__name__}, {items or type(value[first]).__name__}]"
+    return f"{name}[{items or type(first).__name__}{', ...' if type(value) is tuple else ''}]"
 
 
 def _key_types(mapping: Mapping[Any, Any]) -> set[type]:
@@ -334,7 +370,10 @@ def _has_lost_detail(original: object, converted: object) -> bool:
 
 def _losses_of_mapping(original: Mapping[Any, Any], converted: Any, place: str) -> Iterator[Change]:
     if isinstance(converted, pydantic.BaseModel):
-        count = len(converted.model_fields_set)
+        computed = type(converted).model_computed_fields  # the model's own dump has them
+        count = len(converted.model_fields_set) + sum(
+            (field.alias or name) in original for name, field in computed.items()
+        )
         is_complete = len(original) <= count or decorators_of(type(converted)).has_model_validators
         converted = vars(converted)
     elif (names := _compared_fields(type(converted))) is not None:
@@ -380,7 +419,7 @@ def _masked_secret(original: Any, read: Any, place: str) -> Change | None:
     if not hasattr(type(original), "get_secret_value"):
         return None
     value = read.get_secret_value() if type(read) is type(original) else read
-    if not are_equal(value, _SECRET_MASK.encode() if isinstance(value, bytes) else _SECRET_MASK):
+    if not are_equal(value, SECRET_MASK.encode() if isinstance(value, bytes) else SECRET_MASK):
         return None
     remedy = "pass the name of the secret, and look it up in the task"
     return Change(place, "as asterisks instead of the secret", remedy)
@@ -391,7 +430,8 @@ def _other_type(original: object, read: object, place: str) -> Change:
     other = type(read).__name__
     is_general = type(read) in PLAIN or isinstance(original, type(read))
     remedy = _ANNOTATE if is_general else f"pass it as {other}, or annotate it as {name} only"
-    return Change(place, f"as {other} instead of {name}", with_dump_hint(remedy, original))
+    description = f"as {other} instead of {name}"
+    return Change(place, description, with_dump_hint(remedy, original), _annotation(original))
 
 
 def _other_value(place: str) -> Change:

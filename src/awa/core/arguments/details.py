@@ -1,7 +1,8 @@
 """Describe what the JSON of a value leaves out, and add it to the value that was read.
 
-Details are a tree like the value. A node may have the `unset` fields of a model, the `zone` of a
-time, the `class` of a value whose annotation is `Any`, `keys` that were numbers, and its `parts`.
+Details are a tree like the value. A node may have the `unset` fields of a model and their
+`aliases`, the `zone` of a time, the `class` of a value whose annotation is `Any`, `keys` that were
+numbers, and its `parts`.
 A node that is read as a whole may have the keys that are `omitted` from its JSON; see unset.py.
 """
 
@@ -26,7 +27,7 @@ from awa.core.arguments.changed_values import (
     follows_rules,
     is_plain,
     per_class,
-    report,
+    refuse_changes,
 )
 from awa.core.arguments.factories import is_computed
 
@@ -84,7 +85,7 @@ def details_of(original: Any, read: Any, rebuild: Rebuild | None = None) -> Deta
     # A shortcut for the usual argument.
     if type(original) is type(read) and _is_flat_model(original):
         unset = _model_fields(type(original)).keys() - original.model_fields_set
-        return {"unset": sorted(unset)} if unset else {}
+        return _of_unset(type(original), unset) if unset else {}
     details: Details = {}
     if rebuild is not None and type(read) in _JSON and not are_equal(original, read):
         if type(original) not in _JSON:
@@ -99,13 +100,28 @@ def details_of(original: Any, read: Any, rebuild: Rebuild | None = None) -> Deta
     ):
         details["zone"] = zone
     elif unset := _unset_fields(original, read):
-        details["unset"] = sorted(unset)
+        details |= _of_unset(type(original if is_model(original) else read), unset)
     parts = {key: part for key, part in parts_of(original).items() if type(part) not in _SCALARS}
     others = {str(key): part for key, part in parts_of(read).items()} if parts else {}
     for key, part in parts.items():
         if str(key) in others and (inner := details_of(part, others[str(key)], rebuild)):
             details.setdefault("parts", {})[str(key)] = inner
     return details
+
+
+def _of_unset(model: type[Any], names: set[str]) -> Details:
+    """Name unset fields. A worker that lacks such a field knows only its key in the JSON."""
+    details = {"unset": sorted(names)}
+    aliases = _aliases(model)
+    if aliases and (keys := sorted(aliases[name] for name in names & aliases.keys())):
+        details["aliases"] = keys
+    return details
+
+
+@per_class
+def _aliases(model: type[Any]) -> dict[str, str]:
+    keys = {name: field.serialization_alias or name for name, field in _model_fields(model).items()}
+    return {name: key for name, key in keys.items() if key != name}
 
 
 def _is_flat_model(value: Any) -> bool:
@@ -115,7 +131,12 @@ def _is_flat_model(value: Any) -> bool:
 
 def _unset_fields(original: Any, read: Any) -> set[str]:
     if is_model(original):
-        return set(_model_fields(type(original))).difference(original.model_fields_set)
+        fields = _model_fields(type(original))
+        return {
+            name
+            for name in fields.keys() - original.model_fields_set
+            if not _is_changed_in_place(fields[name], getattr(original, name, None))
+        }
     if not (is_model(read) and isinstance(original, Mapping)):
         return set()
     aliases = {name: field.validation_alias for name, field in _model_fields(type(read)).items()}
@@ -124,6 +145,10 @@ def _unset_fields(original: Any, read: Any) -> set[str]:
         for name, alias in aliases.items()
         if isinstance(alias, str | None) and name not in original and alias not in original
     }
+
+
+def _is_changed_in_place(field: Any, value: Any) -> bool:
+    return type(value) not in _SCALARS and not _may_be_default(field, value)
 
 
 @per_class
@@ -136,19 +161,21 @@ def have_same_details(many: Sequence[Any]) -> bool:
     """Return whether objects of one class have equal details."""
     first = many[0]
     if is_model(first) and is_plain(chain.from_iterable(vars(model).values() for model in many)):
-        return all(map(first.model_fields_set.__eq__, map(attrgetter("model_fields_set"), many)))
+        unset = _model_fields(type(first)).keys() - first.model_fields_set
+        mutable = [name for name in unset if type(getattr(first, name, None)) not in _SCALARS]
+        state = attrgetter("model_fields_set", *mutable)
+        return all(map(state(first).__eq__, map(state, many)))
     details = details_of(first, first)
     return all(details_of(other, other) == details for other in many)
 
 
 def shape_of_details(owner: str, original: Any, read: Any) -> dict[str, Details]:
-    """Return the details of a call's arguments, for its shape. Warns if they are too many."""
+    """Return the details of a call's arguments, for its shape. Raises ValidationError."""
     if not (details := details_of(original, read)):
         return {}
     if len(text := orjson.dumps(details)) > SHAPE_MAX_BYTES or b"\\u0000" in text:
         description = "with all fields of models set, and with fixed offsets for time zones"
-        report(owner, [Change("", description, "pass fewer of them in one call")])
-        return {}
+        refuse_changes(owner, [Change("", description, "pass fewer of them in one call")])
     return {"details": details}
 
 

@@ -26,7 +26,7 @@ from awa.core.arguments.changed_values import (
     is_plain,
     named_changes,
     per_class,
-    report,
+    refuse_changes,
     required_exclusions,
 )
 from awa.core.errors import FieldProblem, ValidationError
@@ -34,16 +34,17 @@ from awa.core.errors import FieldProblem, ValidationError
 if TYPE_CHECKING:
     import pydantic
 
-    from awa.core.arguments import field_paths, schemas, unset
-    from awa.core.arguments.details import details_of, restore
+    from awa.core.arguments import field_paths, known_keys, schemas, unset
+    from awa.core.arguments.details import restore, shape_of_details
     from awa.core.arguments.stable_types import check_of_class
 else:
     pydantic = lazy.module("pydantic")
     field_paths = lazy.module("awa.core.arguments.field_paths")
+    known_keys = lazy.module("awa.core.arguments.known_keys")
     schemas = lazy.module("awa.core.arguments.schemas")
     unset = lazy.module("awa.core.arguments.unset")
-    details_of = lazy.name("awa.core.arguments.details", "details_of")
     restore = lazy.name("awa.core.arguments.details", "restore")
+    shape_of_details = lazy.name("awa.core.arguments.details", "shape_of_details")
     check_of_class = lazy.name("awa.core.arguments.stable_types", "check_of_class")
 
 _WITHOUT_NEWLINE: Callable[[bytes], bytes] = itemgetter(slice(0, -1))
@@ -124,25 +125,40 @@ def encode_all(args_type: type[Any], many: Sequence[Any]) -> Encoded:
     return Encoded(texts)
 
 
-def warn_of_changes(
+def checked_shapes(
     kind: str, many: Sequence[Any], texts: Sequence[bytes], handler_type: type[Any] | None
-) -> None:
-    """Warn about arguments that won't arrive as they are. `handler_type` is None if unknown."""
+) -> list[dict[str, Any] | None]:
+    """Return what the JSON of each argument object leaves out, or only the first one's if they
+    differ at most in their unset fields.
+
+    `handler_type` is None if unknown. Raises ValidationError for a value that would arrive changed.
+    """
     args_type = type(many[0])
     if args_type is dict:
         if is_plain(many):
-            return
+            return [None]
     elif handler_type in (None, args_type) and check_of_class(args_type)(many):
-        return
-    pairs = zip(many, texts, strict=True)
-    report(kind, (change for args, text in pairs for change in _changes(args, text, handler_type)))
+        return [_shape(kind, many[0], texts[0]) if may_be_partial(args_type) else None]
+    shapes = []
+    for args, text in zip(many, texts, strict=True):
+        shapes.append(shape := _shape(kind, args, text))
+        refuse_changes(kind, _changes(args, text, shape or {}, handler_type))
+    return shapes
 
 
-def _changes(args: Any, text: bytes, handler_type: type[Any] | None) -> Iterator[Change]:
+def _shape(kind: str, args: object, text: bytes) -> dict[str, Any] | None:
+    shape = shape_of_details(kind, args, args)
+    keys = omitted_keys(args, text) if shape or has_forbidden_keys(type(args)) else None
+    return shape | {"omitted": keys} if keys else shape or None
+
+
+def _changes(
+    args: Any, text: bytes, shape: dict[str, Any], handler_type: type[Any] | None
+) -> Iterator[Change]:
     is_mapping = isinstance(args, Mapping)
     try:
         decode = decoder(handler_type or (dict if is_mapping else type(args)))
-        keys = omitted_keys(args, text)
+        keys = shape.get("omitted")
         read = unset.read_without(keys, text, decode, encode) if keys else decode(text)
     except (pydantic.PydanticUserError, NameError):
         # Only the worker may be able to resolve the types.
@@ -150,8 +166,7 @@ def _changes(args: Any, text: bytes, handler_type: type[Any] | None) -> Iterator
     except Exception as problem:  # also from the application's validators, which ran before
         yield from _unreadable(args, problem)
         return
-    if may_be_partial(type(args)):
-        read = restore(read, details_of(args, args))
+    read = restore(read, shape.get("details"))
     if is_mapping:
         # JSON values are the stored form, which the handler's type converts on purpose.
         non_json = {k: v for k, v in args.items() if not (is_plain([v]) and has_text_keys(v))}
@@ -161,7 +176,7 @@ def _changes(args: Any, text: bytes, handler_type: type[Any] | None) -> Iterator
     elif handler_type is None or handler_type in type(args).__mro__:
         yield from changes(args, read)
     else:  # the handler has a type of its own for these fields
-        yield from _changes(_fields_of(args), text, handler_type)
+        yield from _changes(_fields_of(args), text, shape, handler_type)
 
 
 def _fields_of(args: Any) -> dict[str, Any]:
@@ -174,7 +189,7 @@ def _unreadable(args: object, problem: Exception) -> list[Change]:
     """Return the reasons why a worker can't read these arguments."""
     errors = problem.errors() if isinstance(problem, pydantic.ValidationError) else []
     if any(error["type"] == "missing" for error in errors):
-        # A custom serializer can hide a cycle. The general warning below still applies then.
+        # A custom serializer can hide a cycle. The general reason below still applies then.
         with suppress(RecursionError):
             if excluded := list(required_exclusions(args)):
                 return excluded
@@ -200,6 +215,15 @@ def decoder(args_type: type[Any]) -> Callable[[bytes | str], Any]:
     if not adapter.pydantic_complete:  # a type is defined further down in its module
         return adapter.validate_json
     return schemas.with_lists(adapter).validator.validate_json
+
+
+@per_class
+def known_keys_of(args_type: type[Any]) -> known_keys.KnownKeys | None:
+    """Return the keys that a class reads, or None if its arguments stay plain JSON."""
+    try:
+        return known_keys.KnownKeys(schemas.adapter_of(args_type).core_schema)
+    except pydantic.PydanticUserError:  # see `decoder`
+        return None
 
 
 @per_class

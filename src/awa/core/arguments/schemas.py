@@ -92,7 +92,7 @@ def _rewritten(adapter: pydantic.TypeAdapter[Any], config: Any) -> pydantic.Type
     adapter.serializer = SchemaSerializer(schema, config)
     try:  # Only this parameter keeps pydantic from reusing the validators of models.
         adapter.validator = SchemaValidator(schema, config, _use_prebuilt=False)
-    except TypeError:  # older versions: iterators stay in models, and enqueueing warns of text
+    except TypeError:  # older versions: iterators stay in models, and enqueueing refuses text
         adapter.validator = SchemaValidator(schema, config)
     return adapter
 

@@ -43,7 +43,7 @@ from typing import (
 )
 
 from awa.core import lazy
-from awa.core.arguments.changed_values import ZONE_LOST, are_equal, named_changes, report
+from awa.core.arguments.changed_values import ZONE_LOST, are_equal, named_changes, refuse_changes
 from awa.core.arguments.type_hints import is_basic, is_job, is_untyped, locals_of_caller
 from awa.core.arguments.wrappers import POSITIONAL, VARIADIC, layers, signature_of, wrapping
 from awa.core.errors import ValidationError, invalid_field, invalid_fields
@@ -55,6 +55,7 @@ if TYPE_CHECKING:
 
     from awa.core.arguments import call_json, unset
     from awa.core.arguments.details import restore, shape_of_details
+    from awa.core.arguments.known_keys import KnownKeys
     from awa.core.arguments.schemas import may_be_partial
     from awa.core.arguments.stable_types import Check, check_of
     from awa.core.pydantic_errors import unknown_field
@@ -66,6 +67,7 @@ else:
     unset = lazy.module("awa.core.arguments.unset")
     restore = lazy.name("awa.core.arguments.details", "restore")
     shape_of_details = lazy.name("awa.core.arguments.details", "shape_of_details")
+    KnownKeys = lazy.name("awa.core.arguments.known_keys", "KnownKeys")
     unknown_field = lazy.name("awa.core.pydantic_errors", "unknown_field")
     may_be_partial = lazy.name("awa.core.arguments.schemas", "may_be_partial")
     check_of = lazy.name("awa.core.arguments.stable_types", "check_of")
@@ -123,8 +125,6 @@ class Signature:
         self.names: dict[str, Any] = locals_of_caller(self._globals)
         first = next(iter(self._declared.parameters.values()), None)
         self._has_self = first is not None and first.name == "self" and is_untyped(first)
-        # Until a job has had unknown arguments, a worker needn't look for them.
-        self.has_dropped_arguments: bool = False
 
     def args_type(self) -> type[Any] | None:
         """Return `A` if the only parameter is an `awa.Job[A]`, and None for a function task.
@@ -235,10 +235,10 @@ class Signature:
         self, arguments: Mapping[str, Any], shape: Shape | None = None, *, is_call: bool = False
     ) -> tuple[dict[str, Any], bytes, Shape | None]:
         """Return the arguments as a worker will read them, their JSON, and the shape with what the
-        JSON leaves out. Warns if they will arrive changed.
+        JSON leaves out.
 
         Text for `bytes` is UTF-8 in a call, and otherwise Base64, as it is stored. Raises
-        ValidationError.
+        ValidationError, also for arguments that would arrive changed.
         """
         if not arguments.keys() <= (parameters := self._stored.parameters).keys():
             unknown = [
@@ -254,22 +254,22 @@ class Signature:
         if omitted:
             shape = {**(shape or {}), "omitted": omitted}
         if changes and shape and "details" in shape:
-            # Read them as a worker will, and don't warn of a time zone that the shape restores.
+            # Read them as a worker will, and accept a time zone that the shape restores.
             again = read_stored(self.decode, self.write, text, {SHAPE_KEY: shape})
             lost = set(named_changes(arguments, restore(again, shape["details"])))
             changes = [
                 change for change in changes if change.description != ZONE_LOST or change in lost
             ]
         if changes:
-            report(self.name, changes)
+            refuse_changes(self.name, changes)
         return read, text, shape
 
     def decode(self, text: bytes | str) -> dict[str, Any]:
         """Return stored arguments, without those that the function doesn't have."""
         args = {**self._defaults, **self._reader(text)}
-        if self.stored_names.issuperset(args):
+        if self._stored_names.issuperset(args):
             return args
-        self.has_dropped_arguments = True
+        self.may_drop_arguments = True
         return {name: value for name, value in args.items() if name in self._fields}
 
     def write(self, args: Mapping[str, Any]) -> bytes:
@@ -277,7 +277,17 @@ class Signature:
         return call_json.write(self._adapter, args)
 
     @cached_property
-    def stored_names(self) -> frozenset[str]:
+    def known_keys(self) -> KnownKeys:
+        """The keys that the arguments of a job may have, at any depth."""
+        return KnownKeys(self._adapter.core_schema)
+
+    @cached_property
+    def may_drop_arguments(self) -> bool:
+        """Whether a worker must look for unknown arguments. `decode` notices only the top level."""
+        return not self.known_keys.is_flat
+
+    @cached_property
+    def _stored_names(self) -> frozenset[str]:
         """The names that the arguments of a job may have, including the names of aliases."""
         notes = (
             note for hint in self._hints.values() for note in getattr(hint, "__metadata__", ())

@@ -28,10 +28,8 @@ from typing import (
 )
 from uuid import UUID
 
-import orjson
-
-from awa.core.arguments.changed_values import per_class
 from awa.core.arguments.decorators import decorators_of
+from awa.core.arguments.signature import Signature
 from awa.core.arguments.type_hints import is_job
 from awa.core.arguments.wrappers import POSITIONAL, VARIADIC, layers, signature_of, wrapping
 from awa.core.tasks.task import Task
@@ -61,6 +59,8 @@ class Accepted(TypedDict, total=False):
     """True if such a task has `*args`."""
     django: Accepted
     """The function of a Django task."""
+    drops_unknown: bool
+    """True if the task runs jobs without the arguments that it doesn't know."""
 
 
 ANY: Final[Accepted] = {"type": "any"}
@@ -73,15 +73,23 @@ def parameters_of(task: Task[Any]) -> Accepted:
     if task.calls is not None:
         call = _of_plain_call(task.calls)
         return {"type": "dict", "items": ANY, "django": call} if task.is_django else call
-    if task.signature is None:
-        return _of_hint(task.args_type, ())
+    accepted = (
+        _of_hint(task.args_type, ()) if task.signature is None else _of_call(task, task.signature)
+    )
+    return accepted | {"drops_unknown": True} if task.unknown_args == "warn" else accepted
+
+
+def _of_call(task: Task[Any], signature: Signature) -> Accepted:
     wrappers = wrapping(task.function)
     fields = {}
-    namespaces = getattr(layers(task.function)[-1], "__globals__", {}), task.signature.names
+    namespaces = getattr(layers(task.function)[-1], "__globals__", {}), signature.names
     accepted: Accepted = {"type": "object", "required": [], "extra": "ignore"}
     for name, parameter in wrappers.signature.parameters.items():
         holder = SimpleNamespace(__annotations__={name: parameter.annotation})
         if is_job(hint := _hints(holder, *namespaces).get(name, Any)):
+            continue
+        if any(getattr(note, "alias_priority", None) for note in getattr(hint, "__metadata__", ())):
+            accepted["extra"] = "allow"  # it is stored under another name
             continue
         fields[name] = _of_hint(hint, ())
         if parameter.kind is Parameter.VAR_KEYWORD:
@@ -92,32 +100,6 @@ def parameters_of(task: Task[Any]) -> Accepted:
         elif parameter.default is parameter.empty and name not in wrappers.supplied:
             accepted["required"].append(name)
     return accepted | {"fields": fields}
-
-
-def unknown_arguments(task: Task[Any], text: bytes | str) -> list[str]:
-    """Return the names of a job's arguments that its task would ignore or refuse."""
-    accepted = _names_of(task.args_type) if task.signature is None else task.signature.stored_names
-    if accepted is None:
-        return []
-    try:
-        stored = orjson.loads(text)
-    except ValueError:  # reading the arguments reports it
-        return []
-    return (
-        []
-        if type(stored) is not dict or accepted.issuperset(stored)
-        else sorted({*stored} - accepted)
-    )
-
-
-@per_class
-def _names_of(args_type: type[Any]) -> frozenset[str] | None:
-    """Return the names that a class reads or writes, or None if it may accept any name."""
-    accepted = _of_hint(args_type, ())
-    if accepted.get("extra", "allow") == "allow":
-        return None
-    computed = getattr(args_type, "model_computed_fields", {})
-    return frozenset([*accepted["fields"], *(f.alias or name for name, f in computed.items())])
 
 
 def _of_plain_call(function: Callable[..., Any]) -> Accepted:
@@ -222,7 +204,7 @@ def _of_model(model: Any, outer: tuple[type, ...]) -> Accepted:
         return ANY
     converted = decorators.validated_fields
     by_name = config.get("populate_by_name") or config.get("validate_by_name")
-    fields = {}
+    fields = {info.alias or name: ANY for name, info in model.model_computed_fields.items()}
     required = []
     extra = config.get("extra") or "ignore"
     for name, info in model.model_fields.items():

@@ -16,6 +16,7 @@ from awa.core.engine.observing import statistics
 from awa.core.engine.working import runtimes
 from awa.core.units.formatting import format_span, quantity, total
 from awa.monitoring.diagnosing import (
+    argument_findings,
     crash_findings,
     failure_findings,
     flood_findings,
@@ -131,6 +132,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
         "halts": halt_findings.query(),
         "workflows": workflows.health_query(),
         "schedules": schedule_findings.query(),
+        "scheduled_calls": argument_findings.query(),
         "unserved_schedules": schedule_findings.unserved_query(),
         "celery": Query("celery/notes", {}, list),
         "chords": Query("celery/blocked_chords", {}, list),
@@ -175,6 +177,7 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
         *_follow_ups(facts["follow_ups"]),
         *schedule_findings.about_schedules(facts["schedules"]),
         *schedule_findings.about_unserved(facts["unserved_schedules"]),
+        *argument_findings.about_arguments(facts["scheduled_calls"]),
         *about_celery(facts["celery"]),
         *about_chords(facts["chords"]),
         *_receivers(facts["receivers"]),

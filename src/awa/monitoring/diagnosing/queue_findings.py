@@ -215,7 +215,8 @@ def _unknown_argument(kind: str, rows: list[Row], now: datetime) -> Finding:
         f"Jobs of the kind {kind} wait for a worker that knows their argument {argument}",
         f"Waiting jobs: {_returned(rows, now)}.",
         "Start a worker of the version that has the parameter. If the parameter was removed, "
-        "remove the argument from the jobs. They wait and lose no attempts.",
+        'remove the argument from the jobs, or give the task unknown_args="warn". The jobs wait '
+        "and lose no attempts.",
         str(edit.plus_option("--remove", argument)),
         page="kinds",
         subject=kind,

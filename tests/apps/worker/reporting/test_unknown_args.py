@@ -1,7 +1,7 @@
 """An old worker gets a job with an argument that only the new release knows."""
 
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import pydantic
 import pytest
@@ -45,7 +45,7 @@ async def test_each_unknown_argument_is_logged_once(database_url, caplog, handle
 async def test_waiting_job_runs_when_a_newer_worker_starts(database_url, conn, monkeypatch):
     monkeypatch.setattr("awa.apps.worker.attempts.unknown_kinds.DELAY_MIN_S", 300)
     async with awa.AsyncClient(database_url) as old, awa.AsyncClient(database_url) as new:
-        old.task(as_function, kind="purge", unknown_args="wait")
+        old.task(as_function, kind="purge")
 
         @new.task(max_attempts=1)
         async def purge(customer: int) -> int:
@@ -60,6 +60,66 @@ async def test_waiting_job_runs_when_a_newer_worker_starts(database_url, conn, m
         await old.shutdown()
         await new.start(["default"], roles=["worker"])
         assert (await new.wait_job(job)).result == 7
+
+
+class Options(pydantic.BaseModel):
+    days: int = 30
+
+
+class NewOptions(Options):
+    dry_run: bool = pydantic.Field(False, alias="dryRun")
+    spared: list[int] = pydantic.Field(default_factory=list)
+
+
+def with_spared() -> NewOptions:
+    options = NewOptions()
+    options.spared.append(7)
+    return options
+
+
+@pytest.mark.parametrize("form", ["object", "field", "parameter"])
+async def test_job_waits_only_for_the_fields_that_its_caller_has_set(client, database_url, form):
+    many = [NewOptions(), NewOptions(days=1), NewOptions(dryRun=False), with_spared()]
+    path = "" if form == "object" else "options.0."
+
+    async def old_purge(options: list[Options]) -> None: ...
+    async def new_purge(options: list[NewOptions]) -> None: ...
+
+    async with awa.AsyncClient(database_url) as new:
+        if form == "parameter":
+            client.task(old_purge, kind="purge")
+            task = new.task(new_purge, kind="purge")
+            many = [task.draft([options]) for options in many]
+        elif form == "field":
+            old_class = pydantic.create_model("Purge", options=(list[Options], ...))
+            new_class = pydantic.create_model("Purge", options=(list[NewOptions], ...))
+            client.task(old_class)(lambda job: None)
+            many = [new_class(options=[options]) for options in many]
+        else:
+            client.task(Options, kind="purge")(lambda job: None)
+        jobs = await new.insert_many(many[::3], kind="purge")
+        jobs += await new.insert_many(many[1:3], kind="purge")
+    await drain(client, now=datetime.now(UTC))
+    jobs = [await client.get_job(job.id) for job in jobs]
+    assert [job.state for job in jobs] == ["completed", "scheduled"] * 2
+    waits_for = [job.errors[-1]["arguments"] for job in jobs[1::2]]
+    assert waits_for == [[f"{path}spared"], [f"{path}dryRun"]]
+
+
+async def test_repair_of_the_doctor_removes_a_nested_field(client, conn, database_url):
+    @client.task
+    async def purge(options: Options) -> int:
+        return options.days
+
+    async with awa.AsyncClient(database_url) as producer:
+        job = await producer.insert({"options": {"days": 3, "gone": 1}}, kind="purge")
+    await drain(client, now=datetime.now(UTC))
+    rows = await run_query(conn, maintenance_tasks.unknown_kinds_query())
+    (finding,) = about_unknown_kinds(rows, datetime.now(UTC))
+    assert finding.command.endswith("--remove=options.gone")
+    await client.edit_job_args(job.id, remove=["options.gone"])
+    await drain(client, now=datetime.now(UTC) + timedelta(minutes=1))
+    assert await purge.result(job, 0) == 3
 
 
 def test_misspelt_choice_is_refused():
