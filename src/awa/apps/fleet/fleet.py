@@ -85,7 +85,7 @@ class Fleet(AsyncClient):
         max_attempts: int | None = None,
         backoff: Backoff | None = None,
         task_timeout: float | timedelta | None = None,
-        unknown_args: UnknownArgs = "warn",
+        unknown_args: UnknownArgs = "wait",
     ) -> None:
         """Create a fleet, without connecting yet.
 
@@ -114,7 +114,7 @@ class Fleet(AsyncClient):
             task_timeout: The `timeout` of tasks that have none, in seconds or as a timedelta. It
                 doesn't apply to workflows or Celery's tasks. By default, there is no limit.
             unknown_args: What tasks do by default if a job has an argument that they don't accept.
-                "warn" runs the job without it, and "wait" leaves it for a worker that accepts it.
+                "wait" leaves the job for a worker that accepts it, and "warn" runs it without.
 
         Raises:
             ValidationError: If an option is invalid.

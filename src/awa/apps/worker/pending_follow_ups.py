@@ -20,6 +20,7 @@ from awa.apps.worker.attempts.follow_ups import follow_ups_from, insert_follow_u
 from awa.apps.worker.context import WorkerContext
 from awa.apps.worker.support.exceptions import only_exceptions
 from awa.apps.worker.support.pacing import Retry
+from awa.core.arguments.signature import restore_details
 from awa.core.db.errors import is_unstorable
 from awa.core.db.pool import connection
 from awa.core.db.reading import run_query
@@ -132,7 +133,8 @@ class PendingFollowUps:
         try:
             assert task.on_failed is not None
             with only_exceptions():
-                job = _failed_job(row, task.read(row["args"], row["metadata"]))
+                args = task.read(row["args"], row["metadata"])
+                job = _failed_job(row, restore_details(args, row["metadata"] or {}))
             return follow_ups_from(task.on_failed, job, tasks)
         except Exception:
             log.exception(

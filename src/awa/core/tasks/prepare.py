@@ -16,13 +16,12 @@ import orjson
 
 from awa.core import context, json, lazy
 from awa.core.arguments.payload import (
+    checked_shapes,
     encode,
     encode_all,
     has_forbidden_keys,
     kind_of,
     may_be_partial,
-    omitted_keys,
-    warn_of_changes,
 )
 from awa.core.arguments.signature import SHAPE_KEY, Shape, Signature
 from awa.core.checks import ARGS_MAX_BYTES, QUEUE_DEFAULT
@@ -42,10 +41,9 @@ from awa.core.tasks.named_connection import NamedConnection
 from awa.core.tasks.task import Task, Tasks
 
 if TYPE_CHECKING:
-    from awa.core.arguments.details import have_same_details, shape_of_details
+    from awa.core.arguments.details import have_same_details
 else:
     have_same_details = lazy.name("awa.core.arguments.details", "have_same_details")
-    shape_of_details = lazy.name("awa.core.arguments.details", "shape_of_details")
 
 A = TypeVar("A")
 
@@ -233,17 +231,7 @@ def _encode_arguments(
     if task is not None and task.signature is not None and isinstance(job, Mapping):
         return task.signature.encode(job, task.signature.shape(job))
     text = encode(job)
-    warn_of_changes(kind, [job], [text], _handler_type(task))
-    return job, text, _shape_of_object(job, kind, text)
-
-
-def _shape_of_object(args: object, kind: str, text: bytes | None = None) -> Shape | None:
-    if not may_be_partial(type(args)):
-        return None
-    if not ((shape := shape_of_details(kind, args, args)) or has_forbidden_keys(type(args))):
-        return None
-    keys = omitted_keys(args, text or encode(args))
-    return shape | {"omitted": keys} if keys else shape or None
+    return job, text, checked_shapes(kind, [job], [text], _handler_type(task))[0]
 
 
 def prepare_many(
@@ -299,7 +287,6 @@ def prepare_alike(
             is_function = task is not None and task.signature is not None
             if args_type is Draft or is_function or _differ_in_details(jobs, types):
                 return None
-            options = _with_shape(options, _shape_of_object(first, kind))
         job_options = complete_options(options, kind, task, tasks)
         if DEPENDENT & job_options.keys() or (task is not None and task.concurrency is not None):
             return None
@@ -309,13 +296,12 @@ def prepare_alike(
         texts, is_checked = (
             ([job.json for job in jobs], True) if args_type is Call else encode_all(args_type, jobs)
         )
+        shapes = [] if is_checked else checked_shapes(kind, jobs, texts, _handler_type(task))
     except (ValidationError, orjson.JSONEncodeError):
         return None
-    if max(map(len, texts)) > ARGS_MAX_BYTES:
+    if max(map(len, texts)) > ARGS_MAX_BYTES or any(shape != shapes[0] for shape in shapes):
         return None
-    if not is_checked:
-        warn_of_changes(kind, jobs, texts, _handler_type(task))
-    return job_options, texts
+    return _with_shape(job_options, shapes[0] if shapes else None), texts
 
 
 def _differ_in_details(jobs: Sequence[Any], types: set[type[Any]]) -> bool:

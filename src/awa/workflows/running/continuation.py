@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from awa.core import json
-from awa.core.arguments.details import Details
+from awa.core.arguments.details import Details, class_name
 from awa.core.arguments.signature import SHAPE_KEY, Signature
 from awa.core.db import run
 from awa.core.db.arrays import int8_array, json_array
@@ -15,7 +15,7 @@ from awa.core.db.run import Connection
 from awa.core.outcome import Snooze
 from awa.core.tasks.prepare import NewJob
 from awa.workflows.journal import as_notes
-from awa.workflows.values.exact import change_mark, classes_of
+from awa.workflows.values.exact import change_mark
 from awa.workflows.values.storing import ClassChanged, task_reader
 
 
@@ -49,33 +49,25 @@ class Continued(Snooze):
 
 @dataclass(frozen=True, slots=True)
 class ResultClasses:
-    """The classes and details of a child's result, if its annotation doesn't restore them."""
+    """The classes and details of a result, if its annotation doesn't restore them."""
 
     classes: str | None
     details: Details | None = None
 
     @classmethod
-    def of(
-        cls, signature: Signature, result: object, text: bytes, *, converts: bool = False
-    ) -> ResultClasses | None:
-        """Return what the workflow needs besides the JSON, if anything.
-
-        If it `converts`, the workflow gets whatever classes the annotation makes of the JSON.
-        """
+    def of(cls, signature: Signature, result: object, text: bytes) -> ResultClasses | None:
+        """Return what a reader needs besides the JSON, if anything."""
         omitted = None
         try:
             reader = task_reader(signature)
             omitted = reader.omitted_keys(result, text)
-            if converts:
-                _, classes, details, _ = reader.stored_as(result, text, None, omitted)
-            else:
-                _, classes, details, _ = reader.describe_child(result, text, omitted)
+            _, classes, details, _ = reader.describe(result, text, omitted)
         except Exception as problem:
-            # The child has done its work, so it completes. Its workflow reports the error.
+            # The job has done its work, so it completes. The reader reports the error.
             classes = None
             details = {"omitted": omitted} if omitted else None
             if isinstance(problem, ClassChanged):
-                classes = classes_of(result) + change_mark(problem.place)
+                classes = class_name(result) + change_mark(problem.place)
         return cls(classes, details) if classes or details else None
 
     async def write_all(self, conn: Connection, by_job: Mapping[int, ResultClasses]) -> None:

@@ -25,6 +25,7 @@ from awa.core.context import is_dry_run
 from awa.core.db.loaders import Inexact
 from awa.core.engine.working.claim import ClaimedJob
 from awa.core.engine.working.finish import AttemptOutcome
+from awa.core.engine.working.results import EncodedResult
 from awa.core.interpreter.cycles import free_soon
 from awa.core.job import CHECKPOINT_KEY, RESUMES_KEY, Job
 from awa.core.options import JobOptions, check_metadata, merge_metadata
@@ -148,6 +149,7 @@ class Attempt:
         "cell",
         "changes",
         "claimed_s",
+        "encoded_result",
         "ending",
         "executor",
         "followers",
@@ -200,6 +202,7 @@ class Attempt:
         self.followers: list[NewJob] | None = None  # inserted when the job completes
         self.if_failed: list[NewJob] | None = None  # inserted if the job fails permanently
         self.latest_keys: tuple[str, ...] = ()  # see `note_entries`
+        self.encoded_result: EncodedResult | None = None
 
     def start(self, tasks: Tasks) -> None:
         """Go from CLAIMED to RUNNING."""
@@ -343,6 +346,10 @@ class Attempt:
         """Return the id of a thread in which a call of `asyncio.to_thread` is running, or None."""
         calls = self.ledger.thread_calls.copy()
         return next((thread for thread, attempt in calls.items() if attempt is self), None)
+
+    def note_result(self, result: EncodedResult) -> None:
+        """Keep a result of the process pool with its notes, while middleware has its JSON value."""
+        self.encoded_result = result
 
     def read_args(self, task: Task[A]) -> A:
         """Return the job's arguments. Raises ValueError for a job that can't be read."""

@@ -24,6 +24,7 @@ from awa.apps.worker.attempts.attempt import Attempt, StopReason, WorkerLedger
 from awa.apps.worker.attempts.follow_ups import insert_follow_ups
 from awa.apps.worker.attempts.interruptions import log_interruption, must_not_restart
 from awa.apps.worker.attempts.results import RETURNED, AttemptResult, Writes
+from awa.apps.worker.attempts.return_values import unstored
 from awa.apps.worker.reporting.endings import (
     UNSTORABLE,
     as_ascii,
@@ -334,10 +335,14 @@ class Finisher:
             return
         message = "job %d reported a result, progress or metadata that could not be stored: %s"
         log.error(message, attempt.row.job_id, problem)
-        if attempt.followers is not None or attempt.if_failed is not None:
+        has_result = ending.value not in (None, b"null")
+        if has_result and attempt.changes is None:
+            text, notes = unstored(f"can't be stored: {problem}", attempt.row.metadata)
+            ending = ending._replace(value=text, writes=notes)
+        elif attempt.followers is not None or attempt.if_failed is not None:
             ending = without_followers(attempt, ending, problem)
             error = None
-        elif ending.writes or (ending.value is not None and attempt.changes is None):
+        elif ending.writes and not has_result:
             explanation = f"the result could not be stored: {problem}"
             ending = AttemptResult("failed", error={"error": explanation, "kind": UNSTORABLE})
         elif attempt.carried(ending.outcome) is None and (

@@ -21,6 +21,7 @@ from awa.apps.worker.attempts.expiry import Expired, refuse_expired
 from awa.apps.worker.attempts.follow_ups import follow_ups_from
 from awa.apps.worker.attempts.interruptions import must_not_restart
 from awa.apps.worker.attempts.results import COMPLETED, RETURNED, AttemptResult, Writes
+from awa.apps.worker.attempts.return_values import completed
 from awa.apps.worker.attempts.secrets import without_secrets
 from awa.apps.worker.attempts.stacks import line_of_handler
 from awa.apps.worker.attempts.unknown_kinds import return_job
@@ -40,10 +41,8 @@ from awa.apps.worker.support.exceptions import (
     without_worker,
 )
 from awa.apps.worker.support.threads import Threads
-from awa.apps.worker.support.workflow_parts import PARENT_KEY
 from awa.core.callback import check_callback_id
 from awa.core.engine.working.finish import AttemptError, AttemptOutcome
-from awa.core.engine.working.results import EncodedResult, encode_result
 from awa.core.errors import UnknownJobKind, ValidationError, invalid_fields, text_of
 from awa.core.job import CURRENT_JOB, KEEP_KEY, Job
 from awa.core.json import bounded
@@ -153,6 +152,8 @@ def _ended(
     """Return how an attempt ended, with the follow-ups of its task."""
     try:
         ending = decide(result)
+        if ending is COMPLETED and result is not None and result is not ending:
+            ending = _completed(attempt, task, result)
         if isinstance(result, ProcessDied) and result.exit_reason:
             culprit = stop_culprit(attempt.row, result.exit_reason)
             ending = culprit._replace(exception=result) if culprit else ending
@@ -160,10 +161,6 @@ def _ended(
             ending = ending._replace(error=_NO_ATTEMPT_LEFT)
         if task is None or job is None:
             return with_backoff(attempt, task, ending)
-        if ending.value is not None and (
-            classes := _result_classes(attempt, task, result, ending.value)
-        ):
-            ending = ending._replace(writes=classes)
         raised = ending.exception if ending.delay_s is None else None  # RetryAfter always retries
         if raised is not None and not is_retried(raised, task.autoretry_for):
             ending = ending._replace(outcome="failed")
@@ -174,18 +171,6 @@ def _ended(
         return ending
     except Exception as problem:  # for example, a proxy object whose class can't be read
         return _failed(problem)
-
-
-def _result_classes(
-    attempt: Attempt, task: Task[Any], result: object, text: bytes
-) -> Writes | None:
-    """Return what the workflow of a child needs to get its result as it was returned."""
-    if task.signature is None or PARENT_KEY not in (attempt.row.metadata or ()):
-        return None
-    if isinstance(result, EncodedResult):
-        writes: Writes = result.writes
-        return writes
-    return workflow_parts.ResultClasses.of(task.signature, result, text)
 
 
 def _continuation(snooze: Snooze) -> Writes | None:
@@ -237,14 +222,12 @@ def decide(result: object) -> AttemptResult:
                 "define the handler and the wrappers of its decorators with `async def`"
             )
         case _:
-            return _completed(result)
+            return COMPLETED
 
 
-def _completed(value: object) -> AttemptResult:
-    if type(value) is EncodedResult:
-        return AttemptResult("completed", value=value.text)
+def _completed(attempt: Attempt, task: Task[Any] | None, value: object) -> AttemptResult:
     try:
-        return AttemptResult("completed", value=encode_result(value))
+        return completed(attempt, None if task is None else task.signature, value)
     except TerminalError as problem:
         return _failed(problem.with_traceback(None), "failed")
 
