@@ -49,7 +49,7 @@ async def is_parked(world, job):
 @pytest.mark.parametrize("end", ["worker's deadline", "leader's deadline", "cancellation"])
 @pytest.mark.parametrize("sequential", ["continue", False])
 async def test_key_waits_for_a_thread_after_its_attempt(
-    client, world, plans, caplog, end, sequential
+    client, world, plans, caplog, *, end, sequential
 ):
     jobs = plans(sequential=sequential)
     first, second = await jobs.enqueue("timed")
@@ -142,7 +142,7 @@ async def test_exception_named_like_an_interruption_does_not_stop_the_key(client
 @pytest.mark.parametrize("sequential", ["continue", False])
 @pytest.mark.parametrize("max_attempts", [1, 2])
 async def test_key_waits_briefly_for_a_thread_that_a_shutdown_gives_up(
-    client, world, plans, monkeypatch, sequential, max_attempts
+    client, world, plans, monkeypatch, *, sequential, max_attempts
 ):
     monkeypatch.setattr("awa.apps.worker.runtime.UNWIND_S", 0.01)
     jobs = plans(sequential=sequential, max_attempts=max_attempts)
