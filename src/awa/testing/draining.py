@@ -156,9 +156,12 @@ async def _next(
     async with client.connection() as conn:
         chores = partial(do_chores, conn, clock.fixed_now, settings=client.settings)
         hurry = partial(run.count, conn, "workflows/hurry_chores")
-        while await chores() or (await hurry() and await chores()):
-            pass
-        await advance_unread(conn, clock.fixed_now)
+        has_chores = True
+        while has_chores:
+            while await chores() or (await hurry() and await chores()):
+                pass
+            await advance_unread(conn, clock.fixed_now)
+            has_chores = await chores() > 0  # of a workflow that has got its turn in a gather
         await clock.defer_early_jobs(conn)
         await promote(conn, now=clock.now)
         for queue in queues:
