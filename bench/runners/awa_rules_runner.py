@@ -41,6 +41,25 @@ async def work(request: protocol.Request) -> dict[str, Any]:
     return {"starts_s": starts_s, "latencies_ms": counter.latencies_ms}
 
 
+async def spend(request: protocol.Request) -> dict[str, Any]:
+    """Run one worker until standard input is closed. Returns when each job was claimed, by the
+    database's clock, and its `tokens`.
+    """
+    starts: list[tuple[float, int]] = []
+    client = awa.AsyncClient(request.url)
+
+    @client.task(kind="embed", queue=request.queue)
+    async def embed(job: awa.Job[Any], tokens: int) -> None:
+        assert job.attempted_at is not None
+        starts.append((job.attempted_at.timestamp(), tokens))
+        await asyncio.sleep(WORK_S)
+
+    await client.start([(request.queue, SLOTS)])
+    protocol.emit("ready")
+    await protocol.until_input_ends()
+    return {"starts": starts}
+
+
 async def flood(request: protocol.Request) -> dict[str, Any]:
     """Enqueue one tenant's jobs at a constant rate until standard input is closed."""
     batch = [protocol.SMALL] * max(1, round(request.rate / FLOOD_CALLS_A_SECOND))
@@ -55,4 +74,4 @@ async def flood(request: protocol.Request) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    protocol.run(awa_runner.COMMANDS | {"work": work, "flood": flood})
+    protocol.run(awa_runner.COMMANDS | {"work": work, "spend": spend, "flood": flood})

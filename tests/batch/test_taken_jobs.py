@@ -298,7 +298,7 @@ async def test_fleet_names_an_operation_of_one_database(taking, database_url, se
     async with Fleet({"us": second_url, "eu": database_url}) as fleet:
         results = [
             await fleet.pause_queue("default"),
-            await fleet.set_queue_limits("default", max_running=1),
+            await fleet.set_queue_limits("default", max_running=2),
             await fleet.create_rule("hold", {}, search),
             await fleet.bulk.cancel(search, preview=True),
         ]

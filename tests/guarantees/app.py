@@ -14,6 +14,7 @@ KEY_LIMIT = 2
 QUEUE_LIMIT = 3
 ACCOUNTS = 3
 RATE_PER_S = 15
+QUOTA_PER_S = 400
 
 client = awa.Client(backoff=0)
 app = Celery("guarantees", broker="awa://", backend="awa://", set_as_current=False)
@@ -63,6 +64,15 @@ async def limited(number: int) -> str:
 
 @client.task(kind="rated", queue="rated")
 async def rated(job: awa.Job, number: int) -> None:
+    log.record("start", job, number)
+
+
+def cost_of(number: int) -> int:
+    return QUOTA_PER_S * 3 // 4 if number % 25 == 0 else number % 7
+
+
+@client.task(kind="weighed", queue="weighed")
+async def weighed(job: awa.Job, number: int, tokens: int) -> None:
     log.record("start", job, number)
 
 

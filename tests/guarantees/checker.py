@@ -98,6 +98,7 @@ def limits(evidence):
     yield from _above_limit(evidence.logged("start end", "keyed"), app.KEY_LIMIT)
     yield from _above_limit(evidence.logged("start end", "limited"), app.QUEUE_LIMIT)
     yield from _above_rate(evidence.logged("start", "rated"), app.RATE_PER_S)
+    yield from _above_quota(evidence.logged("start", "weighed"), app.QUOTA_PER_S)
     yield from _started_in_pause(evidence.logged("start paused resumed", "blocking"))
 
 
@@ -107,6 +108,14 @@ def _above_rate(starts, per_second):
     for earlier, later in zip(starts, starts[per_second:], strict=False):
         if round(later.claimed_s - earlier.claimed_s, 6) < 1:
             yield f"more than {per_second} jobs in the second before {later}"
+
+
+def _above_quota(starts, per_second):
+    """Yield the starts that exceed a quota. Like a rate, it counts claims."""
+    for last in starts:
+        period = [one for one in starts if 0 <= round(last.claimed_s - one.claimed_s, 6) < 1]
+        if sum(app.cost_of(one.number) for one in period) > per_second:
+            yield f"a cost of more than {per_second} in the second before {last}"
 
 
 def _started_in_pause(entries):

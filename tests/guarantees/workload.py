@@ -28,6 +28,7 @@ QUEUES = (
     "unwanted=50",
     "celery=1",
     "rated=4",
+    "weighed=4",
     "mixed=4",
     "flooded=2",
     f"paused={PAUSED_SLOTS}",
@@ -119,6 +120,8 @@ class Workload:
         query(self.cluster.primary, "CREATE TABLE bookings (number int)")
         operator.set_queue_limits("limited", max_running=app.QUEUE_LIMIT)
         operator.set_queue_limits("rated", rate_limit=app.RATE_PER_S, rate_period_seconds=1)
+        quota = {"rate_limit": app.QUOTA_PER_S, "cost": "arg:tokens"}
+        operator.create_rule("limit", quota, {"queue": "weighed"})
         operator.pause_queue("unwanted")
         # A colleague's retry, which reaches the jobs only after they have been cancelled.
         self._retry_id = operator.submit_batch_operation("retry", {}, {"queue": "unwanted"})["id"]
@@ -226,6 +229,7 @@ class Workload:
         numbers = [next(self._numbers) for _ in range(jobs)]
         drafts = [(n, task.draft(n)) for n in numbers for task in NUMBERED]
         drafts += [(n, app.ordered.draft(n, n % app.ACCOUNTS)) for n in numbers]
+        drafts += [(n, app.weighed.draft(n, app.cost_of(n))) for n in numbers]
         drafts += [(n, app.quick.draft(n)) for n in numbers * QUICK_PER_SLOW]
         drafts += [(n, app.behind.draft(n)) for n in numbers]
         slow_tasks = app.slow, app.slow_once.options(max_attempts=1)

@@ -8,6 +8,7 @@ import typer
 
 from awa import rules
 from awa.core.checks import check_queue
+from awa.core.fleet.shares import dividing
 from awa.core.query.advising import remarks
 from awa.core.units.formatting import format_span, limit_words, quantity, rate_words
 from awa.core.units.formatting import rate as jobs_per_s
@@ -194,13 +195,20 @@ def limit(
         parts: Sequence[tuple[Output, Any]]
         if changes:
             checked = service.queue_limits(**changes)
-            parts = await session.parts(service.set_limits, queue, checked, reason=reason)
+            divided_by = dividing(session.databases, checked)
+            parts = await session.parts(
+                service.set_limits, queue, checked, reason=reason, divided_by=divided_by
+            )
         else:
             parts = await session.parts(service.stats_of, queue)
+        shares = await session.parts(service.share_words, queue)
         for out, row in parts:
             limits = {name: dict(row)[name] for name in _LIMITS}
             result = remarks.added({"queue": queue, **limits}, row.get("warnings", ()))
             out.result(result, f"The queue {queue} {limit_words(limits)}.")
+        for out, words in shares:
+            if words:
+                out.say(words)
 
     run(context, work)
 

@@ -10,11 +10,13 @@ from awa.toolkit.client import ClientBase
 
 if TYPE_CHECKING:
     from awa import batch
+    from awa.core.fleet.shares import dividing
     from awa.core.query.advising import remarks
     from awa.queues import service
     from awa.queues.service import Limit, QueueSettings, QueueStats, queue_limits
 else:
     batch = lazy.module("awa.batch")
+    dividing = lazy.name("awa.core.fleet.shares", "dividing")
     remarks = lazy.module("awa.core.query.advising.remarks")
     service = lazy.module("awa.queues.service")
     Limit = lazy.hint("awa.queues.service", "Limit")
@@ -127,7 +129,8 @@ class QueueMethods(ClientBase):
         """Limit the concurrency or the rate of a queue, across all workers.
 
         Pass None to remove a limit. A limit that you omit stays as it is. Lowering a limit doesn't
-        interrupt running jobs. In a fleet, the limits apply to each database separately.
+        interrupt running jobs. A fleet divides the limits among its databases, so each limit must
+        be at least their number.
 
         Args:
             queue: The queue name.
@@ -152,7 +155,10 @@ class QueueMethods(ClientBase):
             (100, None)
         """
         changes = queue_limits(max_running, rate_limit, rate_period_seconds)
-        queue_settings = await service.set_limits(self._databases, queue, changes, reason=reason)
+        divided_by = dividing(self._databases, changes)
+        queue_settings = await service.set_limits(
+            self._databases, queue, changes, reason=reason, divided_by=divided_by
+        )
         return remarks.logged(queue_settings)
 
     async def queue_stats(self, queue: str | None = None) -> list[QueueStats]:

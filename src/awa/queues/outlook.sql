@@ -1,5 +1,5 @@
 -- name: controls
--- Returns for each queue its pause and limits, the limit that is reached (`held_by`), the starts
+-- Returns for each queue its pause and own limits, the one that is reached (`held_by`), the starts
 -- that its rate limit has left and when it allows more, the priorities that ageing has raised, and
 -- whether claims apply rules to it, or workers have returned jobs that they don't know.
 -- index: queue_meta primary key, lanes (queue, …), the indexes of awa.count_running and
@@ -21,7 +21,11 @@ SELECT q.queue, m.paused IS TRUE AS paused, m.max_running, m.rate_limit, m.rate_
        EXISTS (SELECT FROM enforced rule WHERE rule.queues IS NULL OR q.queue = ANY (rule.queues))
            AS has_rules
   FROM unnest(%(queues)b::text[]) q(queue)
-  LEFT JOIN awa.queue_meta m ON m.queue = q.queue
+  LEFT JOIN LATERAL (
+       SELECT stored.paused, stored.rate_period_s,
+              awa.own_share(stored.max_running, stored.running_divided_by) AS max_running,
+              awa.own_share(stored.rate_limit, stored.rate_divided_by) AS rate_limit
+         FROM awa.queue_meta stored WHERE stored.queue = q.queue OFFSET 0) m ON true
  CROSS JOIN LATERAL (
        SELECT array_agg(lane.lane_id) AS lanes,
               array_agg(lane.priority) FILTER (WHERE lane.effective_priority < lane.priority) AS aged
@@ -136,17 +140,25 @@ WITH job AS MATERIALIZED (
      WHERE j.lane_id IS NOT NULL AND j.id IS DISTINCT FROM %(job)s::bigint
     UNION ALL
     SELECT job.id, job.kind, job.lane_id, job.lane_seq, 1, true, job.due_at FROM job
+), specs AS MATERIALIZED (
+    SELECT rule.id, rule.action, awa.own_spec(rule.spec, rule.divided_by) AS spec
+      FROM awa.active_rules rule
 ), matches AS MATERIALIZED (
-    SELECT lane.queue, m.rule_id, m.value_key, array_agg(m.job_id) AS ids, sum(part.weight) AS jobs
+    -- A job that costs more than the whole quota takes one period.
+    SELECT lane.queue, m.rule_id, m.value_key, array_agg(m.job_id) AS ids,
+           sum(part.weight * least(
+               coalesce(awa.cost_at(rule.spec ->> 'cost', part.lane_id, m.lane_seq), 1),
+               (rule.spec ->> 'rate_limit')::bigint)) AS cost
       FROM (SELECT s.lane_id, range_agg(int8range(s.lane_seq, s.lane_seq + 1)) AS seqs,
                    avg(s.weight) AS weight
               FROM sampled s WHERE EXISTS (SELECT FROM awa.enforced_rules) GROUP BY s.lane_id) part
       JOIN awa.lanes lane ON lane.lane_id = part.lane_id
      CROSS JOIN LATERAL awa.match_rules(part.lane_id, part.seqs, NULL) m
+      JOIN specs rule ON rule.id = m.rule_id
      WHERE m.wins AND NOT m.has_turn GROUP BY 1, 2, 3
 ), effects AS MATERIALIZED (
     SELECT m.queue, m.ids, (rule.spec ->> 'priority')::smallint AS priority,
-           floor((m.jobs - 1) / (rule.spec ->> 'rate_limit')::int)
+           (ceil(m.cost / (rule.spec ->> 'rate_limit')::bigint) - 1)
                * coalesce((rule.spec ->> 'rate_period_seconds')::float8, 1) AS limited_s,
            CASE WHEN rule.action = 'set_priority' OR rule.spec ->> 'queue' = m.queue THEN NULL
                 WHEN traits.changes_jobs THEN 'leaving'
@@ -154,7 +166,7 @@ WITH job AS MATERIALIZED (
                 -- Until a limit is reached, its jobs start in their order.
                 WHEN rule.action <> 'limit' OR awa.is_holding(m.rule_id, m.value_key, m.queue)
                 THEN 'held' END AS reason
-      FROM matches m JOIN awa.rules rule ON rule.id = m.rule_id
+      FROM matches m JOIN specs rule ON rule.id = m.rule_id
       JOIN awa.rule_actions traits ON traits.action = rule.action
 ), jobs AS (
     -- A union instead of a join, because the planner knows the size of neither side. If a fair

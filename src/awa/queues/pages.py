@@ -231,6 +231,7 @@ async def _page(
 ) -> Response:
     async with reading(request) as conn:
         queue = await read.detail(conn, name)
+        share = await service.share_words(conn, name)
     jobs = queue["rate_limit"]
     period_s = queue["rate_period_s"]
     rate = rate_words(jobs, period_s) if jobs and period_s else ""
@@ -242,6 +243,7 @@ async def _page(
         max_running=form.get("max_running") if form else queue["max_running"] or "",
         rate=form.get("rate") if form else rate,
         problems=problems or {},
+        share=share,
     )
 
 

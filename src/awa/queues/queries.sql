@@ -226,22 +226,45 @@ RETURNING queue, paused, paused_by, paused_at, enqueue_shards, description, max_
           rate_period_s, paused_reason
 
 
+-- name: own_limits
+-- Returns this database's share of a queue's limits, if a fleet divides one of them.
+-- index: queue_meta primary key
+-- params: queue
+SELECT awa.own_share(m.max_running, m.running_divided_by) AS max_running,
+       awa.own_share(m.rate_limit, m.rate_divided_by) AS rate_limit, m.rate_period_s
+  FROM awa.queue_meta m
+ WHERE m.queue = %(queue)s
+   AND (awa.own_share(m.max_running, m.running_divided_by) < m.max_running
+        OR awa.own_share(m.rate_limit, m.rate_divided_by) < m.rate_limit)
+
+
 -- name: set_queue_limits
 -- Sets how many jobs of a queue may run at once and start within a period. Null removes a limit.
 -- params: queue, set_max_running and set_rate (false: leave as it is), max_running, rate_limit,
---         rate_period_s
+--         rate_period_s, divided_by (the size of the fleet, or null)
+-- A form for one database sends both limits, so an unchanged number stays divided.
 -- The limits apply from the next claim on. Sleeping workers are woken, because there may be more
 -- room.
 WITH changed AS (
-    INSERT INTO awa.queue_meta AS m (queue, max_running, rate_limit, rate_period_s)
-    VALUES (%(queue)s, %(max_running)s::int, %(rate_limit)s::int, %(rate_period_s)s::float8)
+    INSERT INTO awa.queue_meta AS m (queue, max_running, rate_limit, rate_period_s,
+                                     running_divided_by, rate_divided_by)
+    VALUES (%(queue)s, %(max_running)s::int, %(rate_limit)s::int, %(rate_period_s)s::float8,
+            CASE WHEN %(max_running)s::int IS NOT NULL THEN %(divided_by)s::int END,
+            CASE WHEN %(rate_limit)s::int IS NOT NULL THEN %(divided_by)s::int END)
     ON CONFLICT (queue) DO UPDATE
        SET max_running = CASE WHEN %(set_max_running)s::boolean THEN excluded.max_running
            ELSE m.max_running END,
            rate_limit = CASE WHEN %(set_rate)s::boolean THEN excluded.rate_limit
                ELSE m.rate_limit END,
            rate_period_s = CASE WHEN %(set_rate)s::boolean THEN excluded.rate_period_s
-               ELSE m.rate_period_s END
+               ELSE m.rate_period_s END,
+           running_divided_by = coalesce(excluded.running_divided_by, CASE
+               WHEN NOT %(set_max_running)s::boolean OR excluded.max_running = m.max_running
+               THEN m.running_divided_by END),
+           rate_divided_by = coalesce(excluded.rate_divided_by, CASE
+               WHEN NOT %(set_rate)s::boolean OR (excluded.rate_limit, excluded.rate_period_s)
+                                                 = (m.rate_limit, m.rate_period_s)
+               THEN m.rate_divided_by END)
     RETURNING queue, paused, paused_by, paused_at, enqueue_shards, description, max_running,
               rate_limit, rate_period_s, paused_reason
 )

@@ -24,6 +24,7 @@ from awa.core.query.advising import remarks
 from awa.core.rows import Result
 from awa.core.states import WAITING_STATES
 from awa.core.units import rates
+from awa.core.units.formatting import limit_words
 from awa.toolkit import merge
 from awa.toolkit.fleet import takes_target
 
@@ -168,10 +169,19 @@ async def set_enqueue_shards(conn: Connection, queue: str, shards: int) -> Queue
 
 @takes_target(merge.row)
 async def set_limits(
-    conn: Connection, queue: str, changes: Mapping[str, Any], *, reason: str | None = None
+    conn: Connection,
+    queue: str,
+    changes: Mapping[str, Any],
+    *,
+    reason: str | None = None,
+    divided_by: int | None = None,
 ) -> QueueSettings:
-    """Store the result of `queue_limits`. Other limits don't change."""
+    """Store the result of `queue_limits`. Other limits don't change.
+
+    In a fleet, pass the result of `shares.dividing`.
+    """
     params = {
+        "divided_by": divided_by,
         "set_max_running": "max_running" in changes,
         "set_rate": "rate_limit" in changes,
         **dict.fromkeys(("max_running", "rate_limit", "rate_period_s")),
@@ -180,6 +190,17 @@ async def set_limits(
     async with because(conn, reason):
         settings = await _configure(conn, "queues/set_queue_limits", queue, params)
     return _with_warnings(settings, await taken_jobs(conn, settings))
+
+
+@takes_target()
+async def share_words(conn: Connection, queue: str) -> str:
+    """Describe this database's share of a queue's limits, or return "" if it has them whole."""
+    rows = await run.rows(conn, "queues/own_limits", {"queue": queue})
+    return (
+        f"The fleet divides the limit, so in this database the queue {limit_words(rows[0])}."
+        if rows
+        else ""
+    )
 
 
 async def taken_jobs(conn: Connection, queue: QueueState) -> list[str]:

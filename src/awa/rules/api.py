@@ -84,7 +84,9 @@ class RuleChange(BaseModel):
     model_config = shown({"expires_at": "48h"})
 
     spec: dict[str, Any] | None = Field(
-        default=None, max_length=FIELDS_MAX_COUNT, description="only for limit, fair and breaker"
+        default=None,
+        max_length=FIELDS_MAX_COUNT,
+        description="only for limit, fair and breaker; `cost` stays unless it is given or null",
     )
     expires_at: StrictStr | None = Field(default=None, description=_EXPIRY)
     reason: StrictStr | None = None
@@ -172,7 +174,11 @@ async def list_rule_jobs(
 async def change_rule(request: Request, id: OperationId, body: RuleChange) -> StoredRule:
     """Change an active rule. Returns 409 if it has ended."""
     return await service.change(
-        target_of(request, Use.URGENT), id, actor=actor_of(request).name, **body.model_dump()
+        target_of(request, Use.URGENT),
+        id,
+        actor=actor_of(request).name,
+        settings=served(request).settings,
+        **body.model_dump(),
     )
 
 
@@ -193,5 +199,4 @@ async def end_rule(
         spread_seconds=spread_seconds,
         actor=actor_of(request).name,
         reason=reason,
-        settings=served(request).settings,
     )

@@ -12,11 +12,12 @@ from awa.batch import outline_lines, preview_outline
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_reason
 from awa.core.command import Command
 from awa.core.errors import DatabaseError, NotConfirmed
-from awa.core.query.rule_values import PER_EXAMPLES
+from awa.core.query.rule_values import COST_EXAMPLES, PER_EXAMPLES
 from awa.core.query.searching.filter_arguments import bulk_command
 from awa.core.units.formatting import quantity
 from awa.core.units.rates import read_rate
 from awa.rules import render, service
+from awa.rules.costs import cost_words
 from awa.rules.defining.actions import Rule, expiry_words
 from awa.rules.defining.definitions import DEFINITIONS, Action
 from awa.rules.groups import labelled
@@ -50,6 +51,13 @@ Rate = Annotated[
 Per = Annotated[
     str | None,
     typer.Option(metavar="VALUE", help=f"Treat each value separately: {PER_EXAMPLES}."),
+]
+Cost = Annotated[
+    str | None,
+    typer.Option(
+        metavar="VALUE",
+        help=f"Apply the rate to the sum of this number instead of the jobs: {COST_EXAMPLES}.",
+    ),
 ]
 Observe = Annotated[
     bool | None,
@@ -127,6 +135,7 @@ def limit(
     *,
     max_running: MaxRunning = None,
     rate: Rate = None,
+    cost: Cost = None,
     per: Per = None,
     observe: Observe = None,
     flags: NewRule,
@@ -135,7 +144,7 @@ def limit(
     spec = _limits(max_running, rate)
     if not spec:
         raise wrong("--max-running", "a limit needs --max-running, --rate or both")
-    _create(context, "limit", spec | _given(per=per, observe=observe), text, flags)
+    _create(context, "limit", spec | _given(cost=cost, per=per, observe=observe), text, flags)
 
 
 @app.command("fair")
@@ -253,6 +262,12 @@ def change(
     ] = None,
     max_running: MaxRunning = None,
     rate: Rate = None,
+    cost: Annotated[
+        str | None,
+        typer.Option(
+            metavar="VALUE|off", help="The number whose sum the rate limits, or off to count jobs."
+        ),
+    ] = None,
     failure_rate: FailureRate = None,
     min_attempts: MinAttempts = None,
     max_open: MaxOpen = None,
@@ -262,6 +277,8 @@ def change(
     """Change a rule's expiry, limits or thresholds. Omitted options keep their values."""
     numbers = _limits(max_running, rate) | _thresholds(failure_rate, min_attempts, max_open)
     numbers |= _given(observe=observe)
+    if cost is not None:
+        numbers["cost"] = None if cost.strip().lower() == "off" else cost
 
     async def work(session: Session) -> None:
         spec = (
@@ -369,6 +386,8 @@ def _show_preview(out: Output, preview: service.RulePreview, expiry: str) -> Non
     out.show(Group(*outline_lines(outline)))
     out.show(Text(f"{preview['description']}, {expiry}.", style="bold"))
     out.say(f"Applies to {quantity(outline.jobs, 'waiting job')}, and to later ones.")
+    if words := cost_words(preview.get("cost")):
+        out.say(words)
 
 
 def _report(session: Session, row: StoredRule, words: str, ending: Command | None = None) -> None:

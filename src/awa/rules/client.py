@@ -76,7 +76,13 @@ class RuleMethods(ClientBase):
         """
         job_filter = selection.for_declaration(filter)
         declaration = Declaration.parse(
-            name, action, spec, job_filter, allow_all=allow_all, settings=self.settings
+            name,
+            action,
+            spec,
+            job_filter,
+            allow_all=allow_all,
+            settings=self.settings,
+            fleet_size=None if self._members is None else len(self._databases),
         )
         if name in self.declared_rules:
             raise Conflict(
@@ -103,6 +109,7 @@ class RuleMethods(ClientBase):
             The preview, with the number of jobs in `total_matched`, a `sample`, a `breakdown` and
             `warnings`. `running` counts the matching jobs that have already started, which the rule
             wouldn't interrupt. With `per`, `groups` has the values with the most waiting jobs.
+            With `cost`, the preview's `cost` has their `total`, and the `least_seconds` they need.
 
         Raises:
             ValidationError: If an argument is invalid.
@@ -138,6 +145,9 @@ class RuleMethods(ClientBase):
                 - "limit": Limit them across all workers. The spec has `max_running`, or
                   `rate_limit` and `rate_period_seconds`, or both limits. With `per`, such as
                   "tag:tenant", "context:tenant" or "arg:customer.id", each value has its own limit.
+                  With `cost`, such as "arg:tokens", the rate limits the sum of that number, and a
+                  job without one costs 1. A fleet divides a limit without `per` among its
+                  databases, so its numbers must be at least the number of databases.
                 - "fair": Let other jobs pass the jobs of a tenant that floods the queue. The spec's
                   `per` identifies the tenant.
                 - "breaker": Hold them while many of them fail, as a circuit breaker. The spec may
@@ -252,7 +262,8 @@ class RuleMethods(ClientBase):
         Args:
             rule_id: The rule's ID, or a unique prefix of at least four characters.
             spec: The new spec of a "limit", "fair" or "breaker" rule. It replaces the whole spec
-                except for `per`, which can't change. None keeps the spec.
+                except for `per`, which can't change, and `cost`, which stays unless the spec has
+                another `cost` or sets it to None. None keeps the spec.
             expires_at: The new expiry: a time, a duration from now (a timedelta or a text such as
                 "2h"), or "never". None keeps the expiry.
             reason: Why you make this change. The timeline shows this text.
@@ -267,7 +278,12 @@ class RuleMethods(ClientBase):
             Conflict: If the rule has ended.
         """
         rule = await service.change(
-            self._databases, rule_id, spec=spec, expires_at=expires_at, reason=reason
+            self._databases,
+            rule_id,
+            spec=spec,
+            expires_at=expires_at,
+            reason=reason,
+            settings=self.settings,
         )
         return remarks.logged(rule)
 
@@ -304,6 +320,5 @@ class RuleMethods(ClientBase):
             rule_id,
             spread_seconds=spread_seconds,
             reason=reason,
-            settings=self.settings,
         )
         return remarks.logged(rule)

@@ -1,6 +1,10 @@
-"""The groups into which a rule's `per` splits the matching jobs, and the jobs that are in none."""
+"""The groups into which a rule's `per` splits the matching jobs, and the jobs that are in none.
+
+A `cost` is checked in the same way, with one group for the jobs that have a number.
+"""
 
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -23,12 +27,13 @@ from awa.core.query.rule_values import (
     is_job_data,
     is_per,
     may_be_hidden,
+    may_be_hidden_cost,
     value_label,
 )
 from awa.core.settings import Settings
 from awa.core.units.formatting import Bound, Count
-from awa.rules.defining.actions import Rule
-from awa.rules.defining.definitions import Admitting
+from awa.rules.defining.actions import Rule, mask_of
+from awa.rules.defining.definitions import Admitting, Limit
 
 SHOWN_MAX_GROUPS: Final = 5
 # Each database of a fleet returns more groups than are shown, so that their sums are right.
@@ -39,7 +44,7 @@ READ_MAX_KEYS: Final = 500
 SHOWN_MAX_KEYS: Final = 3
 # Rules are created in emergencies, so an estimate soon replaces the exact numbers.
 EXACT_TIME_SHARE: Final = 0.1
-_WAITING: Final = ("available", "scheduled", "retryable")
+WAITING: Final = ("available", "scheduled", "retryable")
 _STARTED: Final = ("running", "completed")
 
 
@@ -67,6 +72,22 @@ class _Split:
     """The keys, most common first. Those that are similar to the `per` are true."""
 
 
+@dataclass(frozen=True, slots=True)
+class _Field:
+    """A field of a spec that names a value of each job."""
+
+    name: str
+    statement: str
+    """Reads the value of a job."""
+    noun: str
+    verb: str
+    may_be_hidden: Callable[[str, Mask], bool]
+
+
+_PER: Final = _Field("per", "rules/value_of_job", "value", "split", may_be_hidden)
+_COST: Final = _Field("cost", "rules/has_cost", "number", "weigh", may_be_hidden_cost)
+
+
 async def groups_of(
     databases: Databases, rule: Rule, settings: Settings | None
 ) -> tuple[list[RuleGroup], list[str]]:
@@ -75,36 +96,56 @@ async def groups_of(
     If no job waits, the warning is about those that have started. Raises ValidationError if no
     job has a value, while the jobs have a similar key.
     """
-    spec, job_filter = rule.spec, rule.filter
-    if not isinstance(spec, Admitting) or (per := spec.per) is None:
-        return [], []
+    spec, mask = rule.spec, mask_of(settings)
+    groups: list[RuleGroup] = []
+    warnings: list[str] = []
+    if isinstance(spec, Admitting) and spec.per:
+        groups, warnings = await _check(
+            databases, _PER, spec.per, rule.filter, mask, effect=spec.without_value
+        )
+    if isinstance(spec, Limit) and spec.cost:
+        _, about_cost = await _check(
+            databases, _COST, spec.cost, rule.filter, mask, effect="Each of them costs 1."
+        )
+        warnings += about_cost
+    return groups, warnings
+
+
+def in_states(job_filter: JobFilter, states: tuple[str, ...]) -> JobFilter:
+    """Return a rule's filter for the jobs in these states."""
+    return JobFilter.parse(job_filter.to_json() | {"states": list(states)})
+
+
+async def _check(
+    databases: Databases, field: _Field, per: str, job_filter: JobFilter, mask: Mask, *, effect: str
+) -> tuple[list[RuleGroup], list[str]]:
+    """As `groups_of`, for the value that one field names. `effect` applies to jobs without it."""
     try:
-        splits = await _splits(databases, per, job_filter, _WAITING)
+        splits = await _splits(databases, field, per, job_filter, WAITING)
         groups = _largest(splits, is_whole=len(splits) == len(databases))
         if not groups:
-            splits = await _splits(databases, per, job_filter, _STARTED)
+            splits = await _splits(databases, field, per, job_filter, _STARTED)
     except TooSlow:
-        return [], [f"Checking whether the jobs have a value for {per} would take too long."]
+        return [], [f"Checking whether the jobs have a {field.noun} for {per} would take too long."]
     lacking = sum(row["jobs"] for split in splits for row in split.rows if row["value"] is None)
     total = sum(split.rows[0]["population"] for split in splits if split.rows)
     if 2 * lacking <= total:
         return groups, []
-    mask = Mask.of((settings or Settings.from_env()).masked_keys)
     keys = {key: is_similar for split in splits for key, is_similar in split.keys.items()}
-    usable = [key for key in keys if key != per and _is_usable(key, mask)]
+    usable = [key for key in keys if key != per and _is_usable(key, field, mask)]
     similar = " or ".join([key for key in usable if keys[key]][:SHOWN_MAX_KEYS])
-    if similar and lacking == total and await _has_no_value(databases, per, job_filter):
+    if similar and lacking == total and await _has_no_value(databases, field, per, job_filter):
         raise invalid_field(
-            "per",
-            f"no matching job has a value for {per}, but they have a similar key; to split these "
-            f"jobs, use {similar}",
+            field.name,
+            f"no matching job has a {field.noun} for {per}, but they have a similar key; to "
+            f"{field.verb} these jobs, use {similar}",
             hint=f"if later jobs will have {per}, create the rule after the first of them, or "
             "declare it in code",
         )
     jobs = "matching jobs" if groups else "matching jobs that have started"
     bound: Bound = "exact" if all(split.is_exact for split in splits) else "about"
     counts = " of ".join(Count(number, bound).words() for number in (lacking, total))
-    warning = f"Most {jobs} have no value for {per} ({counts}). {spec.without_value}"
+    warning = f"Most {jobs} have no {field.noun} for {per} ({counts}). {effect}"
     if similar:
         warning += f" Did you mean {similar}?"
     elif usable:
@@ -112,9 +153,11 @@ async def groups_of(
     return groups, [warning]
 
 
-async def _has_no_value(databases: Databases, per: str, job_filter: JobFilter) -> bool:
+async def _has_no_value(
+    databases: Databases, field: _Field, per: str, job_filter: JobFilter
+) -> bool:
     """Return whether all databases respond, and find no job in any state with a value."""
-    has_value = sql.SQL("({}) IS NOT NULL").format(run.statement("rules/value_of_job"))
+    has_value = sql.SQL("({}) IS NOT NULL").format(run.statement(field.statement))
     matches = Matches(
         "rules/with_value",
         job_filter,
@@ -132,12 +175,12 @@ async def _has_no_value(databases: Databases, per: str, job_filter: JobFilter) -
 
 
 async def _splits(
-    databases: Databases, per: str, job_filter: JobFilter, states: tuple[str, ...]
+    databases: Databases, field: _Field, per: str, job_filter: JobFilter, states: tuple[str, ...]
 ) -> list[_Split]:
     matches = Matches(
         "rules/groups",
-        JobFilter.parse(job_filter.to_json() | {"states": list(states)}),
-        sql.SQL("j.id, ({}) AS value").format(run.statement("rules/value_of_job")),
+        in_states(job_filter, states),
+        sql.SQL("j.id, ({}) AS value").format(run.statement(field.statement)),
         {
             "per": per,
             "groups_max": READ_MAX_GROUPS,
@@ -196,7 +239,7 @@ def labelled(per: str, groups: list[RuleGroup]) -> list[tuple[str, Count]]:
     ]
 
 
-def _is_usable(key: str, mask: Mask) -> bool:
-    """Return whether a rule accepts a key as its `per`."""
+def _is_usable(key: str, field: _Field, mask: Mask) -> bool:
+    """Return whether a rule accepts a key in this field."""
     source, _, path = key.partition(":")
-    return is_per(key) and not is_internal(source, path) and not may_be_hidden(key, mask)
+    return is_per(key) and not is_internal(source, path) and not field.may_be_hidden(key, mask)

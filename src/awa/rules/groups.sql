@@ -4,6 +4,34 @@
 SELECT * FROM awa.rule_value(%(per)s, substr(%(per)s, 5), j.kind, j.tags, j.args, j.metadata)
 
 
+-- name: cost_of_job
+-- Returns the number that the job j has for a rule's `cost`, or null.
+-- params: cost
+SELECT awa.stated_cost(%(cost)s, j.tags, j.args, j.metadata)
+
+
+-- name: has_cost
+-- As value_of_job, with one value for all jobs that have a number for the `cost` in `per`.
+-- params: per
+SELECT '' WHERE awa.stated_cost(%(per)s, j.tags, j.args, j.metadata) IS NOT NULL
+
+
+-- name: costs
+-- Returns the cost of the matches, how many cost more than the quota, and the periods that the
+-- value with the highest cost needs. See core/query/finding/matches.py.
+-- bound: the bound of {matches}
+-- params: quota, and the parameters of {matches}
+SELECT least(sum(g.total), 1e300)::float8 AS total, sum(g.above_quota)::bigint AS above_quota,
+       ceil(max(g.charged) / %(quota)s::numeric)::bigint AS periods,
+       sum(g.jobs)::bigint AS population
+  FROM (SELECT sum(m.weight) AS jobs, sum(m.weight::numeric * job.cost) AS total,
+               sum(m.weight::numeric * least(job.cost, %(quota)s::numeric)) AS charged,
+               coalesce(sum(m.weight) FILTER (WHERE job.cost > %(quota)s::numeric), 0)
+                   AS above_quota
+          FROM ({matches} OFFSET 0) m, coalesce(m.cost, 1) job(cost) GROUP BY m.value) g
+HAVING count(*) > 0
+
+
 -- name: groups
 -- Returns the jobs without a value, with some of their ids, and then the values with the most jobs.
 -- See core/query/finding/matches.py.

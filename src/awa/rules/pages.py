@@ -17,6 +17,7 @@ from awa.core.units.rates import read_rate
 from awa.core.units.times import DURATION_EXAMPLES, duration
 from awa.core.warning_codes import Code, without
 from awa.rules import service
+from awa.rules.costs import cost_words
 from awa.rules.defining.actions import ACTIONS, NEVER, Rule, expiry_words, holds_jobs, is_adjustable
 from awa.rules.defining.definitions import DEFINITIONS
 from awa.rules.groups import labelled
@@ -151,10 +152,12 @@ async def change(request: Request, id: str) -> Response:
     texts = {name: text for name in names if (text := posted.get(name).strip())}
     texts |= {"per": stored["spec"]["per"]} if "per" in stored["spec"] else {}
     has_spec = names and any(name in posted for name in ("spec", *names))
+    cleared = {"cost": None} if "cost" in names and "cost" in posted else {}
     rule = await service.change(
         target_of(request, Use.URGENT),
         id,
-        spec=_spec(stored["action"], texts) if has_spec else None,
+        spec=cleared | _spec(stored["action"], texts) if has_spec else None,
+        settings=served(request).settings,
         expires_at=posted.get("expires_at").strip() or None,
         actor=actor_of(request).name,
     )
@@ -177,7 +180,6 @@ async def end(request: Request, id: str) -> Response:
         spread_seconds=spread,
         actor=actor_of(request).name,
         reason=posted.get("reason") or None,
-        settings=served(request).settings,
     )
     notice = "\n".join(["The rule has ended.", *rule.get("warnings", ())])
     return go(request, "/rules/{}", id, notice=notice)
@@ -251,7 +253,8 @@ async def _form_page(
         except ValidationError as error:  # only the database can check names and JSON paths
             form.rule = None
             problems = _problems(error, "")
-            name = f"{form.action}.per" if "per" in problems else "q"
+            keys = [key for key in ("per", "cost", "max_running", "rate") if key in problems]
+            name = f"{form.action}.{keys[0]}" if keys else "q"
             form.problems[name] = "; ".join(problems.values()) or error.message
     return render(
         request,
@@ -263,6 +266,7 @@ async def _form_page(
         preview=preview,
         outline=preview and preview_outline(preview),
         groups=preview and labelled(preview["spec"].get("per", ""), preview["groups"]),
+        cost=preview and cost_words(preview.get("cost")),
         stops_all=preview and DEFINITIONS[preview["action"]].stops_all,
         is_slow=is_slow,
         frozen=form.rule and search_text.write(form.rule.filter),

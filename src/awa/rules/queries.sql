@@ -7,9 +7,10 @@ SELECT ARRAY(SELECT r.id FROM awa.active_rules r WHERE r.guards_up_to IS NULL) A
 -- name: change
 -- Changes the spec or the expiry of an active rule.
 -- params: id, spec (null: unchanged), set_expiry, expires_at and lifetime (both null: never), actor
---         and reason ('': none)
+--         and reason ('': none), set_division and divided_by (null: no fleet divides the limit)
 UPDATE awa.active_rules r
    SET spec = coalesce(%(spec)s::jsonb, r.spec),
+       divided_by = CASE WHEN %(set_division)s THEN %(divided_by)s::int ELSE r.divided_by END,
        expires_at = CASE WHEN NOT %(set_expiry)s THEN r.expires_at
                          ELSE coalesce(%(expires_at)s::timestamptz,
                                        clock_timestamp() + %(lifetime)s::interval) END
@@ -21,12 +22,14 @@ UPDATE awa.active_rules r
 -- name: create
 -- Stores a rule. Triggers check it, record the event and notify the workers.
 -- params: id, action, spec, filter, actor (null: session_user), reason, expires_at and lifetime
---         (both null: never); created_at and databases, which the parts in a fleet share (or null)
+--         (both null: never); created_at and databases, which the parts in a fleet share (or null);
+--         divided_by (null: no fleet divides the limit)
 INSERT INTO awa.rules (id, action, spec, filter, reason, created_by, created_at, expires_at,
-                       databases)
+                       databases, divided_by)
 SELECT %(id)s, %(action)s, %(spec)s, %(filter)s, %(reason)s,
        coalesce(%(actor)s::text, session_user), t.at,
-       coalesce(%(expires_at)s::timestamptz, t.at + %(lifetime)s::interval), %(databases)s::text[]
+       coalesce(%(expires_at)s::timestamptz, t.at + %(lifetime)s::interval), %(databases)s::text[],
+       %(divided_by)s::int
   FROM (SELECT coalesce(%(created_at)s::timestamptz, clock_timestamp()) AS at) t
 ON CONFLICT (id) DO NOTHING
 
@@ -99,14 +102,19 @@ SELECT k.at, k.event, k.actor, k.login, k.reason, k.changes, k.details
 
 
 -- name: expire
--- Records the end of expired rules, and deletes the starts that no rate counts any more.
+-- Records the end of expired rules, and deletes the starts and reservations that no longer count.
 -- index: the partial index of rules, rule_starts primary key
--- bound: the active rules, and the starts since the last call
+-- bound: the active rules, the reservations, and the starts since the last call
 WITH forgotten AS (
     DELETE FROM awa.rule_starts s USING awa.active_rules r
      WHERE s.rule_id = r.id AND r.action = 'limit'
        AND s.at < now() - make_interval(
                secs => coalesce((r.spec ->> 'rate_period_seconds')::float8, 0) + 60)
+), lapsed AS (
+    DELETE FROM awa.rule_reservations reserved
+     WHERE reserved.ctid = ANY (ARRAY(SELECT old.ctid FROM awa.rule_reservations old
+                                       WHERE old.renewed_at < now() - interval '1 hour'
+                                         FOR UPDATE SKIP LOCKED))
 )
 UPDATE awa.rules r SET ended_at = r.expires_at
  WHERE r.id IN (SELECT x.id FROM awa.rules x WHERE x.ended_at IS NULL AND x.expires_at <= now()
@@ -131,6 +139,7 @@ SELECT ARRAY(SELECT r.action FROM awa.active_rules r WHERE r.guards_up_to IS NUL
 -- bound: the active rules, and counted_max jobs of each
 -- params: queue and kind (null: any), counted_max
 SELECT r.id, r.action, r.spec, r.filter, r.reason, r.created_by, r.created_at, r.expires_at, r.name,
+       ((awa.place_in_fleet(r.divided_by)).databases > 1) IS TRUE AS is_divided,
        h.held, h.held < %(counted_max)s AS held_is_exact, r.guards_up_to IS NOT NULL AS is_operation,
        EXISTS (SELECT FROM awa.batch_operations o
                 WHERE o.id = r.id AND o.waits_for ? 'warning') AS loses_jobs
@@ -185,6 +194,7 @@ SELECT NOT EXISTS (SELECT FROM awa.leases lease WHERE lease.expires_at > clock_t
 --         and before_id (null: from the newest), limit
 SELECT r.id, r.name, r.action, r.spec, r.filter, r.state, r.reason, r.created_by, r.created_at,
        r.expires_at, r.swept_at,
+       ((awa.place_in_fleet(r.divided_by)).databases > 1) IS TRUE AS is_divided,
        coalesce(r.ended_at, CASE r.state WHEN 'expired' THEN r.expires_at END) AS ended_at,
        r.ended_by, r.ended_reason, c.affected + coalesce(t.affected, 0) AS affected, h.held,
        c.unevaluated + coalesce(t.unevaluated, 0) AS unevaluated,
@@ -223,7 +233,8 @@ SELECT r.id, r.name, r.action, r.spec, r.filter, r.state, r.reason, r.created_by
 SELECT r.id, r.action, r.spec, r.filter, r.reason, r.created_by, r.created_at, r.expires_at,
        r.guards_up_to IS NOT NULL AS is_operation, r.id = d.held_by IS TRUE AS is_held,
        r.id IN (SELECT a.id FROM awa.active_rules a) AS is_active,
-       coalesce(d.held_key, m.value_key) AS value_key
+       coalesce(d.held_key, m.value_key) AS value_key,
+       ((awa.place_in_fleet(r.divided_by)).databases > 1) IS TRUE AS is_divided
   FROM (SELECT) one
   LEFT JOIN awa.deferred_jobs d ON d.job_id = %(id)s
   LEFT JOIN LATERAL (
@@ -285,7 +296,7 @@ SELECT v.*, awa.count_held(v.rule_id, v.value_key, %(counted_max)s) AS held,
 -- Returns a rule as the parameters of `create`.
 -- params: id
 SELECT r.id, r.action, r.spec, r.filter, r.reason, r.created_by AS actor, r.created_at,
-       r.expires_at, NULL AS lifetime, r.databases
+       r.expires_at, NULL AS lifetime, r.databases, r.divided_by
   FROM awa.rules r WHERE r.id = %(id)s
 
 

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from operator import itemgetter
-from typing import Any, Final, TypeVar, Unpack, cast
+from typing import Any, Final, NotRequired, TypeVar, Unpack, cast
 from uuid import UUID, uuid4
 
 from psycopg.types.json import Jsonb
@@ -31,6 +31,7 @@ from awa.core.fleet.gather import (
     is_fleet,
     only,
 )
+from awa.core.fleet.shares import dividing
 from awa.core.paging import BY_JOB, BY_TIME
 from awa.core.query.access import refuse_hidden_fields
 from awa.core.query.advising import misspelt, remarks
@@ -39,6 +40,7 @@ from awa.core.query.sql import compile_filter
 from awa.core.rows import Result
 from awa.core.settings import Settings
 from awa.core.warning_codes import Code, without
+from awa.rules.costs import BacklogCost, cost_of
 from awa.rules.defining.actions import (
     Expiry,
     Rule,
@@ -51,7 +53,7 @@ from awa.rules.defining.actions import (
 from awa.rules.defining.definitions import DEFINITIONS, Hold, Limit
 from awa.rules.fleet import merged
 from awa.rules.groups import RuleGroup, groups_of
-from awa.rules.maintenance_tasks import STEP_MAX_JOBS
+from awa.rules.maintenance_tasks import STEP_MAX_JOBS, close
 from awa.rules.reading import read, values
 from awa.rules.reading.read import StoredRule
 from awa.toolkit import merge
@@ -61,6 +63,7 @@ T = TypeVar("T")
 SPREAD_MAX_S: Final = 366 * 86_400
 # The call that ends a rule releases this many jobs itself, and the leader the rest.
 RELEASE_AT_ONCE_JOBS: Final = 5_000
+_LIMIT_NUMBERS: Final = ("max_running", "rate_limit", "rate_period_seconds")
 _PREVIEWED: Final = (
     "total_matched",
     "noop",
@@ -87,6 +90,8 @@ class RulePreview(Result):
         running: The number of matching jobs that are running, and wouldn't be interrupted.
         groups: For a rule with `per`, the five values with the most waiting jobs. Each has a
             `value` (None for the jobs without one), its `jobs`, and whether that is `exact`.
+        cost: For a limit with `cost`, the `total` of the waiting jobs, how many are `above_quota`,
+            the `least_seconds` until the last one starts, and whether these are `exact`.
     """
 
     action: str
@@ -100,6 +105,7 @@ class RulePreview(Result):
     unchecked: int
     running: int
     groups: list[RuleGroup]
+    cost: NotRequired[BacklogCost]
     sample: list[Row]
     breakdown: dict[str, dict[str, int]]
     moves: list[batch.Move]
@@ -137,6 +143,7 @@ async def preview(
     """Count and sample the jobs of a rule. Raises ValidationError and TooSlow."""
     rule = Rule.parse(action, spec, filter)
     rule.check_value(settings)
+    divided_by = _divided_by(databases, rule)
     groups, no_value = await check_selection(databases, rule, settings)
     has_noops = DEFINITIONS[action].is_done is not None
     # Every kind that changes the waiting jobs counts them alike.
@@ -152,23 +159,30 @@ async def preview(
     warnings = no_value + _for_rule(bulk_preview["warnings"]) + await _warnings(databases, rule)
     row: Row = {"action": action, "spec": rule.spec.to_json(), "filter": bulk_preview["filter"]}
     row |= {name: value for name, value in bulk_preview.items() if name in _PREVIEWED} | {
-        "description": describe(row),
+        "description": describe(row, is_divided=(divided_by or 1) > 1),
         "noop": bulk_preview["noop"] if has_noops else 0,
         "running": sum(rows[0]["jobs"] for rows in counted.results.values()),
         "requires_allow_all": rule.filter.is_empty(),
         "groups": groups,
         "warnings": warnings,
     }
+    if cost := await cost_of(databases, rule, settings):
+        row["cost"] = cost
     return cast("RulePreview", row)
+
+
+def _divided_by(databases: Databases, rule: Rule) -> int | None:
+    """Return how many databases divide a limit, or None. Raises ValidationError if they can't."""
+    return dividing(databases, rule.spec.to_json()) if rule.is_divisible else None
 
 
 async def check_selection(
     databases: Databases, rule: Rule, settings: Settings | None
 ) -> tuple[list[RuleGroup], list[str]]:
-    """Compare a rule with the jobs, and return its groups and the warnings about its `per`.
+    """Compare a rule with the jobs, and return its groups and warnings about its `per` and `cost`.
 
-    Raises ValidationError for a misspelt exclusion or `per`. Other rules cost no query, unless
-    they have a predicate.
+    Raises ValidationError for a misspelt exclusion, `per` or `cost`. Other rules cost no query,
+    unless they have a predicate.
     """
     for text in rule.filter.predicates:
         params = {"text": text, "in_rule": True}
@@ -233,6 +247,7 @@ async def create(
         "reason": check_reason(reason),
         "created_at": datetime.now(UTC) if is_fleet(databases) else None,
         "databases": list(databases) if is_fleet(databases) else None,
+        "divided_by": _divided_by(databases, rule),
     }
 
     async def store(conn: Connection) -> int:
@@ -331,6 +346,7 @@ async def change(
     expires_at: Expiry = None,
     actor: str | None = None,
     reason: str | None = None,
+    settings: Settings | None = None,
 ) -> StoredRule:
     """Change the expiry of an active rule, or its numbers. None leaves a value as it is.
 
@@ -347,23 +363,54 @@ async def change(
             f"the spec of a {rule['action']} rule can't be changed",
             hint="create a new rule instead",
         )
-    if isinstance(spec, Mapping) and "per" in rule["spec"]:
-        spec = {"per": rule["spec"]["per"], **spec}
     if spec is None and expires_at is None and not rule.get("missing"):
         raise invalid_field("expires_at", "no change was given", hint="pass an expiry or a spec")
     params = read_expiry(expires_at) | {
         "id": rule["id"],
-        "spec": None if spec is None else Jsonb(parse_spec(rule["action"], spec).to_json()),
+        "spec": None,
+        "set_division": False,
+        "divided_by": None,
         "set_expiry": expires_at is not None,
         "actor": "" if actor is None else check_actor(actor),
         "reason": check_reason(reason) or "",
     }
+    warnings: list[str] = []
+    if spec is not None:
+        changes, warnings = await _new_spec(databases, rule, spec, settings)
+        params |= changes
     await _complete(databases, rule)
     stored = await _each(databases, lambda conn: run.count(conn, "rules/change", params))
     row = await _confirmed(databases, rule["id"], stored)
     if rule["held"] and row["spec"].get("observe"):
         row["warnings"].append("The held jobs start now, because the rule only observes.")
+    row["warnings"] += warnings
     return row
+
+
+async def _new_spec(
+    databases: Databases, rule: StoredRule, given: Mapping[str, Any], settings: Settings | None
+) -> tuple[Row, list[str]]:
+    """Check the new spec of a rule. Returns parameters of `rules/change`, and warnings."""
+    old = rule["spec"]
+    if isinstance(given, Mapping):
+        # Without its cost, a quota would admit that many jobs.
+        kept = ("per", "cost") if given.get("rate_limit") else ("per",)
+        given = {name: old[name] for name in kept if name in old} | dict(given)
+    changed = Rule(parse_spec(rule["action"], given), JobFilter())
+    spec = changed.spec.to_json()
+    params: Row = {"spec": Jsonb(spec)}
+    warnings: list[str] = []
+    if spec.get("cost") not in (None, old.get("cost")):
+        stored = await _stored(databases, rule)
+        weighed = Rule.parse(rule["action"], spec | {"per": None}, stored["filter"])
+        weighed.check_value(settings)
+        _, warnings = await groups_of(databases, weighed, settings)
+    # New numbers hold for the whole fleet, if it has the rule. Old ones keep their meaning.
+    if any(spec.get(name) != old.get(name) for name in _LIMIT_NUMBERS):
+        names = {*rule.get("databases", ()), *rule.get("missing", ()), *rule.get("unreachable", ())}
+        divided_by = _divided_by(databases, changed) if names >= databases.keys() else None
+        params |= {"set_division": True, "divided_by": divided_by}
+    return params, warnings
 
 
 async def end(
@@ -373,24 +420,23 @@ async def end(
     spread_seconds: float | timedelta | None = None,
     actor: str | None = None,
     reason: str | None = None,
-    settings: Settings | None = None,
 ) -> StoredRule:
     """End a rule, and release the jobs that it holds: at once, or evenly over `spread_seconds`.
 
     Ending it again changes only the spread. Raises NotFound and ValidationError.
     """
+    full_id = await _resolve(databases, rule_id)
     params = {
-        "id": await _resolve(databases, rule_id),
+        "id": full_id,
         "spread_s": _spread_s(spread_seconds),
         "actor": None if actor is None else check_actor(actor),
         "reason": check_reason(reason),
-        "retention_s": (settings or Settings.from_env()).batch_op_retention_days * 86_400,
         "limit": RELEASE_AT_ONCE_JOBS,
     }
     ended = (await for_each(databases, lambda name: _end_in(databases, name, params))).check()
     reached = only(databases, ended.results)
     # Later transactions, so that the rule has ended even if these are interrupted.
-    await _each(reached, lambda conn: run.rows(conn, "awa.close_rule", params))
+    await _each(reached, lambda conn: close(conn, full_id))
     await _each(reached, lambda conn: run.rows(conn, "awa.release_held", params))
     row: StoredRule = {**await get(reached, rule_id), **_gaps(ended)}
     gaps = [
@@ -475,13 +521,18 @@ async def _confirmed(databases: Databases, rule_id: UUID, stored: Gathered[int])
     return row | {"warnings": gaps + unconfirmed_warning(unconfirmed)}
 
 
+async def _stored(databases: Databases, rule: StoredRule) -> Row:
+    """Return a rule as the parameters of `rules/create`, with nothing masked."""
+    async with databases[next(iter(rule.get("databases", databases)))]() as conn:
+        (stored,) = await run.rows(conn, "rules/stored", rule)
+    return stored
+
+
 async def _complete(databases: Databases, rule: StoredRule) -> None:
     """Copy a rule to the databases of a fleet that lack it."""
     missing = only(databases, set(rule.get("missing", ())) - set(rule.get("unreachable", ())))
     if missing:
-        # `rule` may have masked values.
-        async with databases[next(iter(rule["databases"]))]() as conn:
-            (stored,) = await run.rows(conn, "rules/stored", rule)
+        stored = await _stored(databases, rule)
         params = stored | {"spec": Jsonb(stored["spec"]), "filter": Jsonb(stored["filter"])}
         await _each(missing, lambda conn: run.count(conn, "rules/create", params))
 

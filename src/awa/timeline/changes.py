@@ -31,6 +31,7 @@ _SPEC: Final[dict[str, _Phrase]] = {
     "spread_seconds": lambda s: f"spread over {exact_span(s)}",
     "max_running": lambda n: f"at most {n:,} at once",
     "rate": lambda pair: f"at most {rate_words(*pair)}",
+    "cost": "counting {}".format,
     "per": "for each {}".format,
     "observe": lambda on: "only observing" if on else "",
     "failure_rate": lambda share: f"opens when {share * 100:g} % fail",

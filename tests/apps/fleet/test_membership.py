@@ -247,8 +247,8 @@ async def test_job_that_arrives_after_the_removal_is_reported(fleet, command):
 async def test_addition_is_previewed_and_needs_confirmation(older, urls, command):
     older.periodic("billing", "@yearly", Mail())
     await older.start(["idle"], roles={"worker"})
-    await older.set_queue_limits("mail", max_running=3, rate_limit=5)
-    await older.create_rule("limit", {"max_running": 2}, {"kind": "invoice"})
+    await older["eu"].set_queue_limits("mail", max_running=3, rate_limit=5)
+    await older["eu"].create_rule("limit", {"max_running": 2}, {"kind": "invoice"})
     jobs = await older.insert_many([Mail(n) for n in range(3)], unique_opts={"by_args": True})
     await older.cancel(jobs[0].id)
     await older.insert_many([Mail()] * 3, concurrency_key="k")

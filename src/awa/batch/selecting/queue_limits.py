@@ -16,6 +16,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.query.filter import JobFilter
+from awa.core.query.searching import search_text
 from awa.core.query.ties import columns_of
 from awa.core.units.formatting import rate_words
 
@@ -72,6 +73,9 @@ def _refusal(limit: Row, new_queue: str) -> ValidationError:
     if limit["max_running"] is not None:
         options += ["--max-running", limit["max_running"]]
     to_limit = Command.of("queue", "limit", *options).plus_name(new_queue)
+    if limit["cost"]:  # only a rule can have one
+        jobs = search_text.write(JobFilter(queue=new_queue))
+        to_limit = Command.of("rule", "limit", *options, "--cost", limit["cost"], jobs)
     to_pause = Command.of("queue", "pause").plus_name(new_queue)
     to_create = Command.of("queue", "limit", "--rate", "off").plus_name(new_queue)
     in_rule = f" (rule {str(limit['rule_id'])[:8]})" if limit["rule_id"] else ""

@@ -17,12 +17,12 @@ WITH served AS (
                         WHERE rule.action IN ('hold', 'limit') AND rule.guards_up_to IS NULL
                           AND %(queue)s = ANY (rule.queues))
 ), limits AS (
-    SELECT queue, max_running, rate_limit, rate_period_s, NULL::uuid AS rule_id
+    SELECT queue, max_running, rate_limit, rate_period_s, NULL AS cost, NULL::uuid AS rule_id
       FROM awa.queue_meta WHERE max_running IS NOT NULL OR rate_limit IS NOT NULL
     UNION ALL
     SELECT unnest(rule.queues), (rule.spec ->> 'max_running')::int,
-           (rule.spec ->> 'rate_limit')::int,
-           coalesce((rule.spec ->> 'rate_period_seconds')::float8, 1), rule.id
+           (rule.spec ->> 'rate_limit')::bigint,
+           coalesce((rule.spec ->> 'rate_period_seconds')::float8, 1), rule.spec ->> 'cost', rule.id
       FROM awa.active_rules rule WHERE rule.action = 'limit' AND NOT awa.observes(rule.spec)
 )
 SELECT limits.*, served.kinds FROM served, limits ORDER BY limits.rule_id NULLS FIRST, limits.queue

@@ -60,11 +60,14 @@ SELECT s.irreversible, s.kinds, s.more_than, s.expiry_seconds, s.trusted_roles, 
 -- Gives a queue one setting that it has in another database.
 -- params: source, kind
 INSERT INTO awa.queue_meta AS m (queue, paused, paused_by, paused_at, paused_reason, max_running,
-                                 rate_limit, rate_period_s, enqueue_shards, dlq_enabled)
+                                 rate_limit, rate_period_s, enqueue_shards, dlq_enabled,
+                                 running_divided_by, rate_divided_by)
 SELECT s.queue, p.paused IS TRUE, p.paused_by, p.paused_at, p.paused_reason,
        CASE k WHEN 'max_running' THEN s.max_running END, CASE k WHEN 'rate' THEN s.rate_limit END,
        CASE k WHEN 'rate' THEN s.rate_period_s END,
-       CASE k WHEN 'shards' THEN s.enqueue_shards ELSE 1 END, k = 'dlq'
+       CASE k WHEN 'shards' THEN s.enqueue_shards ELSE 1 END, k = 'dlq',
+       CASE k WHEN 'max_running' THEN s.running_divided_by END,
+       CASE k WHEN 'rate' THEN s.rate_divided_by END
   FROM jsonb_populate_record(NULL::awa.queue_meta, %(source)s::text::jsonb) s
  CROSS JOIN CAST(%(kind)s AS text) k
   LEFT JOIN LATERAL (SELECT s.* WHERE k = 'pause') p ON true
@@ -76,6 +79,9 @@ ON CONFLICT (queue) DO UPDATE
        max_running = coalesce(excluded.max_running, m.max_running),
        rate_limit = coalesce(excluded.rate_limit, m.rate_limit),
        rate_period_s = coalesce(excluded.rate_period_s, m.rate_period_s),
+       running_divided_by = coalesce(excluded.running_divided_by,
+                                          m.running_divided_by),
+       rate_divided_by = coalesce(excluded.rate_divided_by, m.rate_divided_by),
        enqueue_shards = greatest(excluded.enqueue_shards, m.enqueue_shards),
        dlq_enabled = m.dlq_enabled OR excluded.dlq_enabled
 
@@ -84,9 +90,9 @@ ON CONFLICT (queue) DO UPDATE
 -- Stores a rule of another database under the same id, unless it has just expired.
 -- params: source, databases (the whole fleet)
 INSERT INTO awa.rules (id, action, spec, filter, reason, created_by, created_at, expires_at,
-                       databases)
+                       databases, divided_by)
 SELECT s.id, s.action, s.spec, s.filter, s.reason, s.created_by, s.created_at, s.expires_at,
-       %(databases)s::text[]
+       %(databases)s::text[], s.divided_by
   FROM jsonb_populate_record(NULL::awa.rules, %(source)s::text::jsonb) s
  WHERE (s.expires_at > clock_timestamp() + interval '1 s') IS NOT FALSE
 ON CONFLICT (id) DO NOTHING

@@ -1,5 +1,6 @@
-"""Preview the addition of a database. Keys, schedules and limits hold per database."""
+"""Preview the addition of a database. Keys, schedules and some limits hold per database."""
 
+import json
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
@@ -10,6 +11,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.fleet import controls
 from awa.core.fleet.controls import Status
 from awa.core.fleet.gather import Databases, gather, only
+from awa.core.fleet.shares import too_small
 from awa.core.units.formatting import quantity, rate_words
 
 SHOWN_MAX_NAMES: Final = 5
@@ -47,7 +49,11 @@ async def preview(databases: Databases) -> Growth:
         return Growth(adding, [])
 
     rows = partial(rows_in, only(databases, members))
-    rules = Counter(row["name"] for row in await rows("fleet/limit_rules"))
+    rules = Counter(
+        row["name"]
+        for row in await rows("fleet/limit_rules")
+        if not row["is_divided"] or too_small(row["spec"], len(databases))
+    )
     limits = [f"rule {name}" for name, count in rules.items() if count == len(members)]
     sizes = len(members), len(databases)
     effects = [
@@ -140,12 +146,21 @@ def _schedules(members: controls.Statuses, after: int) -> Iterator[Effect]:
 
 def _queue_limits(members: controls.Statuses, after: int) -> Iterator[str]:
     for control in _shared(members, "max_running"):
-        now, then = (control["value"] * size for size in (len(members), after))
-        yield f"queue {control['key']}: from {now:,} to {then:,} running jobs"
+        now, then = _totals(control, control["value"], "running", (len(members), after))
+        if now != then:
+            yield f"queue {control['key']}: from {now:,} to {then:,} running jobs"
     for control in _shared(members, "rate"):
         jobs, period_s = control["value"]
-        now, then = (rate_words(jobs * size, period_s) for size in (len(members), after))
-        yield f"queue {control['key']}: from {now} to {then}"
+        now, then = _totals(control, jobs, "rate", (len(members), after))
+        if now != then:
+            rates = f"from {rate_words(now, period_s)} to {rate_words(then, period_s)}"
+            yield f"queue {control['key']}: {rates}"
+
+
+def _totals(control: controls.Control, jobs: int, name: str, sizes: Sequence[int]) -> list[int]:
+    """Return what a queue's limit allows in fleets of these sizes. A share is at least 1."""
+    is_divided = json.loads(control["source"])[f"{name}_divided_by"] is not None
+    return [max(jobs, size) if is_divided else jobs * size for size in sizes]
 
 
 def _limits(names: list[str], before: int, after: int) -> Iterator[Effect]:
@@ -157,5 +172,6 @@ def _limits(names: list[str], before: int, after: int) -> Iterator[Effect]:
             title=f"{quantity(len(names), 'limit')} will apply in {after} databases instead of "
             f"{before} ({some(names)}).",
             next_step=f"To keep the totals, first lower each limit to {before}/{after} of its "
-            "value.",
+            "value. A limit without `per` that you set through the fleet is divided instead, if it "
+            f"is at least {after}.",
         )

@@ -16,7 +16,8 @@ SELECT k.key, j.kind, count(*) AS jobs
 
 -- name: limit_rules
 -- Returns the rules that limit jobs, by the name that a worker has declared or by their id.
-SELECT coalesce(r.name, r.id::text) AS name FROM awa.active_rules r
+SELECT coalesce(r.name, r.id::text) AS name, r.divided_by IS NOT NULL AS is_divided, r.spec
+  FROM awa.active_rules r
  WHERE r.action = 'limit' AND r.spec -> 'observe' IS DISTINCT FROM 'true' ORDER BY 1
 
 

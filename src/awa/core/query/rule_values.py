@@ -27,6 +27,9 @@ SHOWN_MAX_CHARS: Final = 80
 STORED_MAX_CHARS: Final = 200
 RECENT_MAX_JOBS: Final = 1_000
 PER_EXAMPLES: Final = "kind, tag:tenant, arg:customer.id, context:tenant or meta:import.id"
+COST_EXAMPLES: Final = "arg:tokens, context:size, meta:usage.bytes or tag:recipients"
+# The default mask hides every name with the word "token". As in `awa.names_secret`.
+_TOKEN_COUNT: Final = re.compile(r"token(s|[_-]?(count|cost|estimate|total|usage))(?![a-z])", re.I)
 # As `awa.is_spec_value`.
 _PER: Final = re.compile(
     r"kind|tag:[^*]*[^*:\s]|(arg|context|meta):(?!\$\.)[^].=[*]+(\.[^].=[*]+)*"
@@ -69,6 +72,23 @@ def check_per(
     if is_internal(source, path):
         raise invalid_field(field, INTERNAL_REFUSAL)
     return per
+
+
+def check_cost(cost: object) -> str:
+    """Check the value that says what a job costs. Raises ValidationError."""
+    if cost == "kind":
+        raise invalid_field("cost", f"expected {COST_EXAMPLES}, got 'kind', which is no number")
+    return check_per(cost, field="cost", examples=COST_EXAMPLES)
+
+
+def is_hidden_cost(cost: str, mask: Mask) -> bool:
+    """Return whether `cost` names a hidden value. A number of tokens is no secret."""
+    return is_hidden(_TOKEN_COUNT.sub("_", cost), mask)
+
+
+def may_be_hidden_cost(cost: str, mask: Mask) -> bool:
+    """As `may_be_hidden`, for a `cost`."""
+    return may_be_hidden(_TOKEN_COUNT.sub("_", cost), mask)
 
 
 def is_hidden(per: object, mask: Mask) -> bool:

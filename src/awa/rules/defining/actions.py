@@ -13,12 +13,12 @@ from awa.core.query.filter import JobFilter, filter_values
 from awa.core.query.paths import PATH_FIELDS, each_path
 from awa.core.query.redaction.marks import refuse_marks
 from awa.core.query.redaction.masking import Mask
-from awa.core.query.rule_values import is_hidden
+from awa.core.query.rule_values import is_hidden, is_hidden_cost
 from awa.core.query.searching import search_text
 from awa.core.settings import Settings
 from awa.core.units.formatting import exact_span, exact_time, with_zone
 from awa.core.units.times import DURATION_EXAMPLES, InvalidTime, duration, read_time
-from awa.rules.defining.definitions import DEFINITIONS, Admitting, Hold, Holding
+from awa.rules.defining.definitions import DEFINITIONS, Admitting, Hold, Holding, Limit
 
 Expiry: TypeAlias = datetime | timedelta | Literal["never"] | str | None
 """When a rule ends by itself. None means the default of its action."""
@@ -48,6 +48,11 @@ def holds_jobs(action: str) -> bool:
 def is_adjustable(action: str) -> bool:
     """Return whether the spec of an active rule with this action can be changed."""
     return issubclass(ACTIONS.get(action, Kind), Admitting)
+
+
+def mask_of(settings: Settings | None) -> Mask:
+    """Return the mask that decides which values a rule may name."""
+    return Mask.of((settings or Settings.from_env()).masked_keys)
 
 
 def parse_spec(action: object, spec: object) -> Kind:
@@ -104,6 +109,11 @@ class Rule:
         return f"{self.spec.verbs.imperative} {jobs} {self.spec.target()}".rstrip()
 
     @property
+    def is_divisible(self) -> bool:
+        """Whether a fleet divides the rule's numbers. A value's jobs may all be in one database."""
+        return isinstance(self.spec, Limit) and self.spec.per is None
+
+    @property
     def button(self) -> str:
         """The label of the button that creates the rule."""
         if isinstance(self.spec, Admitting) and self.spec.observe:
@@ -123,14 +133,15 @@ class Rule:
         return "Workers obey the rule, but only a leader applies it to the whole backlog."
 
     def check_value(self, settings: Settings | None) -> None:
-        """Raise ValidationError if `per` names a hidden field, which the timeline would show."""
-        mask = Mask.of((settings or Settings.from_env()).masked_keys)
-        if isinstance(self.spec, Admitting) and is_hidden(self.spec.per, mask):
-            raise invalid_field(
-                "per",
-                "names a hidden field, which can't be the value of a rule",
-                hint="use another field or a tag, or change AWA_MASKED_KEYS",
-            )
+        """Raise ValidationError if `per` or `cost` names a hidden field."""
+        spec, mask = self.spec, mask_of(settings)
+        hint = "use another field or a tag, or change AWA_MASKED_KEYS"
+        if isinstance(spec, Admitting) and is_hidden(spec.per, mask):
+            problem = "names a hidden field, which can't be the value of a rule"
+            raise invalid_field("per", problem, hint=hint)
+        if isinstance(spec, Limit) and spec.cost and is_hidden_cost(spec.cost, mask):
+            problem = "names a hidden field, which can't be the cost of a rule"
+            raise invalid_field("cost", problem, hint=hint)
 
     def check_scope(self, *, allow_all: bool) -> None:
         """Raise ValidationError if the rule applies to every job, unless that is meant."""
@@ -162,12 +173,11 @@ class Rule:
         return warnings
 
 
-def describe(row: Mapping[str, Any]) -> str:
-    """Return the description of a stored rule."""
+def describe(row: Mapping[str, Any], *, is_divided: bool = False) -> str:
+    """Return the description of a stored rule, whose limits a fleet may divide."""
     try:
-        return Rule(
-            parse_spec(row["action"], row["spec"]), JobFilter.parse(row["filter"])
-        ).description
+        rule = Rule(parse_spec(row["action"], row["spec"]), JobFilter.parse(row["filter"]))
+        return rule.description + (", divided among the databases" if is_divided else "")
     except ValidationError:  # written by a newer release, or with hidden values
         return f"{str(row['action']).replace('_', ' ').capitalize()}: jobs that match its filter"
 

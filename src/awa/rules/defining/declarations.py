@@ -12,6 +12,7 @@ from psycopg.types.json import Jsonb
 from awa.core.checks import check_queue
 from awa.core.db import run
 from awa.core.db.run import Connection
+from awa.core.fleet.shares import too_small
 from awa.core.logs import Log
 from awa.core.settings import Settings
 from awa.rules.defining.actions import Rule
@@ -25,16 +26,26 @@ class Declaration:
 
     name: str
     rule: Rule
+    divided_by: int | None = None
+    """The number of databases, if a fleet declares a limit that they divide."""
 
     @classmethod
     def parse(
-        cls, name: str, action: str, spec: Any, filter: Any, *, allow_all: bool, settings: Settings
+        cls,
+        name: str,
+        action: str,
+        spec: Any,
+        filter: Any,
+        *,
+        allow_all: bool,
+        settings: Settings,
+        fleet_size: int | None = None,
     ) -> Self:
         """Check a declaration. Raises ValidationError."""
         rule = Rule.parse(action, spec, filter)
         rule.check_scope(allow_all=allow_all)
         rule.check_value(settings)
-        return cls(check_queue(name, field="name"), rule)
+        return cls(check_queue(name, field="name"), rule, fleet_size if rule.is_divisible else None)
 
 
 async def declare(conn: Connection, app: str, declared: Iterable[Declaration]) -> list[str]:
@@ -45,10 +56,21 @@ async def declare(conn: Connection, app: str, declared: Iterable[Declaration]) -
         action = rule.spec.name
         spec = rule.spec.to_json()
         filter = rule.filter.to_json()
-        text = json.dumps([declaration.name, action, spec, filter], sort_keys=True)
+        divided_by = declaration.divided_by
+        identity = [declaration.name, action, spec, filter, *(["divided"] if divided_by else [])]
+        text = json.dumps(identity, sort_keys=True)
         version = sha256(text.encode()).hexdigest()[:16]
         params: dict[str, Any] = {"app": app, "name": declaration.name, "version": version}
         params |= {"action": action, "spec": Jsonb(spec), "filter": Jsonb(filter)}
+        params["divided_by"] = divided_by
+        # Refusing the declaration would keep the worker from starting.
+        for name in too_small(spec, divided_by or 1):
+            log.warning(
+                "the %s of the rule %s can't be divided among %s databases, so each allows 1",
+                name,
+                declaration.name,
+                divided_by,
+            )
         if not await run.value(conn, "awa.declare_rule", params):
             reason = "too many rules are active, or the approval policy refuses it"
             log.warning("the rule %s isn't in force: %s", declaration.name, reason)

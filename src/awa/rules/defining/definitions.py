@@ -11,10 +11,12 @@ from pydantic_core import PydanticCustomError
 
 from awa.batch import KINDS, Effect, Kind
 from awa.core.pydantic_errors import checked_by
-from awa.core.query.rule_values import PER_EXAMPLES, check_per
+from awa.core.query.rule_values import PER_EXAMPLES, check_cost, check_per
 from awa.core.units.formatting import rate_words
 
+# `awa.check_rule_spec` has this limit for a rate without a cost.
 LIMIT_MAX_JOBS: Final = 1_000_000
+LIMIT_MAX_COST: Final = 10**15
 
 Input: TypeAlias = tuple[str, str, str]
 """The name, the label and the hint of a field in a form."""
@@ -67,8 +69,9 @@ class Limit(Admitting):
     without_value = "They all share one limit."
 
     max_running: Annotated[int, Field(ge=1, le=LIMIT_MAX_JOBS)] | None = None
-    rate_limit: Annotated[int, Field(ge=1, le=LIMIT_MAX_JOBS)] | None = None
+    rate_limit: Annotated[int, Field(ge=1, le=LIMIT_MAX_COST)] | None = None
     rate_period_seconds: Annotated[float, Field(ge=0.1, le=86_400)] | None = None
+    cost: Annotated[str, checked_by(check_cost)] | None = None
 
     @model_validator(mode="after")
     def _limits_something(self) -> Self:
@@ -81,6 +84,16 @@ class Limit(Admitting):
             )
         return self
 
+    @model_validator(mode="after")
+    def _rate_fits_cost(self) -> Self:
+        if self.cost and self.rate_limit is None:
+            problem = "requires a rate, because max_running counts jobs"
+            raise PydanticCustomError("awa_bounds", problem, {"field": "cost"})
+        if not self.cost and (self.rate_limit or 0) > LIMIT_MAX_JOBS:
+            problem = "must be at most 1,000,000, unless the limit has a cost"
+            raise PydanticCustomError("awa_bounds", problem, {"field": "rate_limit"})
+        return self
+
     def to_json(self) -> dict[str, Any]:
         """Return the spec. As for a queue, a rate is per second unless it has a period."""
         return ({"rate_period_seconds": 1.0} if self.rate_limit else {}) | super().to_json()
@@ -88,7 +101,8 @@ class Limit(Admitting):
     def restriction(self) -> str:
         limits = [f"{self.max_running:,} at once"] if self.max_running else []
         if self.rate_limit:
-            limits.append(rate_words(self.rate_limit, self.rate_period_seconds or 1.0))
+            rate = rate_words(self.rate_limit, self.rate_period_seconds or 1.0)
+            limits.append(f"{rate} of {self.cost}" if self.cost else rate)
         return f"to {' and '.join(limits)}"
 
 
@@ -192,6 +206,7 @@ _ACTIONS: Final = (
         form=(
             ("max_running", "Jobs that may run at once", "Over all workers."),
             ("rate", "Jobs that may start", "Such as 100/min or 5/s."),
+            ("cost", "Cost of each job", "Optional: such as arg:tokens. The rate limits its sum."),
             _PER,
             _OBSERVE,
         ),

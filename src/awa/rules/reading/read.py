@@ -108,7 +108,10 @@ class RuleOfJob(RuleRow):
 
 def described(rows: list[Row]) -> list[Any]:
     """Hide the secrets in the filters of rules, and add their `description`."""
-    return [row | {"description": describe(row)} for row in mask_filters(rows)]
+    shown = [dict(row) for row in mask_filters(rows)]
+    for row in shown:
+        row["description"] = describe(row, is_divided=row.pop("is_divided"))
+    return shown
 
 
 async def rules(

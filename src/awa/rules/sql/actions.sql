@@ -24,7 +24,7 @@ SELECT * FROM (VALUES
     ('fair', 5, false, true, true, '{per,observe}'::text[], '{}'::text[], '{"per": "tag:tenant"}',
         '{per}'::text[], false),
     ('limit', 6, false, true, false,
-        '{per,observe,max_running,rate_limit,rate_period_seconds}'::text[],
+        '{per,observe,max_running,rate_limit,rate_period_seconds,cost}'::text[],
         '{max_running,rate_limit}'::text[],
         '{"max_running": 2} or {"rate_limit": 100, "rate_period_seconds": 60}', '{}'::text[], false)
     -- end generated
@@ -183,7 +183,7 @@ CREATE OR REPLACE FUNCTION awa.is_spec_value(p_field text, p_value jsonb) RETURN
 LANGUAGE sql IMMUTABLE RETURN CASE
     -- generated: numbers
     WHEN p_field = 'max_running' THEN awa.is_number(p_value, 1, 1000000, true)
-    WHEN p_field = 'rate_limit' THEN awa.is_number(p_value, 1, 1000000, true)
+    WHEN p_field = 'rate_limit' THEN awa.is_number(p_value, 1, 1000000000000000, true)
     WHEN p_field = 'rate_period_seconds' THEN awa.is_number(p_value, 0.1, 86400, false)
     WHEN p_field = 'failure_rate' THEN awa.is_number(p_value, 0.01, 1, false)
     WHEN p_field = 'min_attempts' THEN awa.is_number(p_value, 1, 10000, true)
@@ -194,7 +194,9 @@ LANGUAGE sql IMMUTABLE RETURN CASE
     WHEN jsonb_typeof(p_value) <> 'string' THEN false
     WHEN p_field = 'reason' THEN true
     WHEN p_value #>> '{}' !~ '^[^[:cntrl:]]+$' OR length(p_value #>> '{}') > 200 THEN false
-    WHEN p_field = 'per' THEN NOT awa.is_internal_path(p_value #>> '{}') AND p_value #>> '{}'
+    WHEN p_field = 'cost' AND p_value = '"kind"' THEN false
+    WHEN p_field IN ('per', 'cost') THEN NOT awa.is_internal_path(p_value #>> '{}')
+         AND p_value #>> '{}'
          ~ E'^(kind|tag:[^*]*[^*:[:space:]]|(arg|context|meta):(?!\\$\\.)[^].=[*]+(\\.[^].=[*]+)*)$'
     ELSE true END;
 
@@ -213,6 +215,8 @@ BEGIN
     ELSIF (CASE WHEN jsonb_typeof(p_spec) = 'object' THEN
         (known.needs = '{}' OR p_spec ?| known.needs) AND p_spec ?& known.required
         AND p_spec ? 'rate_limit' = p_spec ? 'rate_period_seconds'
+        AND CASE WHEN p_spec ? 'cost' THEN p_spec ? 'rate_limit'
+                 ELSE (p_spec -> 'rate_limit' <= '1000000') IS NOT FALSE END
         AND (SELECT bool_and(key = ANY (known.fields) AND awa.is_spec_value(key, value))
                FROM jsonb_each(p_spec)) IS NOT FALSE END) IS NOT TRUE THEN
         RAISE EXCEPTION 'the action % expects %, got %', p_action, known.example,

@@ -51,8 +51,8 @@ BEGIN
             rules := rules || array_fill(batch.rule_id, ARRAY[cardinality(batch.ids)]);
             seqs := seqs || batch.seqs; keys := keys || batch.keys;
             omitted := CASE WHEN batch.is_watched THEN coalesce(batch.turns, '{}') ELSE
-                awa.exempt_from_limit(batch.rule_id, p_lane, batch.ids, batch.keys, batch.texts,
-                                      p_claim_no) END;
+                awa.exempt_from_limit(batch.rule_id, p_lane, batch.ids, batch.seqs, batch.keys,
+                                      batch.texts, p_claim_no) END;
             CONTINUE WHEN cardinality(omitted) = cardinality(batch.ids);
             SELECT array_agg(job.id), array_agg(job.seq), array_agg(job.slot), array_agg(job.key)
               INTO batch.ids, batch.seqs, batch.slots, batch.keys
@@ -106,7 +106,9 @@ BEGIN
                    array_agg(matched.job_id) FILTER (WHERE matched.has_turn) AS turns
               FROM (SELECT * FROM awa.match_rules(p_lane, p_seqs, p_deferred) matched
                      WHERE matched.wins OR NOT matched.is_sure AND matched.action <> 'hold'
-                     ORDER BY matched.lane_seq, matched.job_id) matched
+                     -- By group first, because sorting again would shuffle the jobs of a group.
+                     ORDER BY matched.rank, matched.rule_id, matched.action, matched.is_sure,
+                              matched.wins, matched.lane_seq, matched.job_id) matched
              GROUP BY 1, 2, 3, 4, 5) batch
       JOIN awa.rule_actions traits ON traits.action = batch.action ORDER BY 1, 2, 3, 4, 5;
 END $$;

@@ -17,9 +17,9 @@ BEGIN
         id_ := left(encode(sha256(convert_to(concat(p.app, p.version, id_), 'UTF8')), 'hex'), 32);
         EXIT WHEN NOT EXISTS (SELECT FROM awa.rules rule WHERE rule.id = id_);
     END LOOP;
-    INSERT INTO awa.rules (id, action, spec, filter, reason, app, name, version)
+    INSERT INTO awa.rules (id, action, spec, filter, reason, app, name, version, divided_by)
     VALUES (id_, p.action, p.spec, p.filter, format('declared in the code as %s', p.name), p.app,
-            p.name, p.version);
+            p.name, p.version, p.divided_by);
     RETURN true;
 EXCEPTION WHEN object_not_in_prerequisite_state THEN
     RETURN false;  -- the worker has logged it, and the leader tries again
@@ -28,7 +28,8 @@ END $$;
 -- Stores a declaration of a worker that is about to start. Returns whether a rule of that name is
 -- active, so that the worker's first claim obeys it.
 CREATE OR REPLACE FUNCTION awa.declare_rule(p_app text, p_name text, p_version text, p_action text,
-                                            p_spec jsonb, p_filter jsonb) RETURNS boolean
+                                            p_spec jsonb, p_filter jsonb,
+                                            p_divided_by int DEFAULT NULL) RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     stored awa.rule_declarations;
@@ -36,8 +37,8 @@ BEGIN
     PERFORM awa.require_read_committed();
     PERFORM pg_advisory_xact_lock(awa.declaration_lock(), 0);
     PERFORM awa.check_predicate(p_filter ->> 'args_match', true);
-    INSERT INTO awa.rule_declarations (app, name, version, action, spec, filter)
-    VALUES (p_app, p_name, p_version, p_action, p_spec, p_filter)
+    INSERT INTO awa.rule_declarations (app, name, version, action, spec, filter, divided_by)
+    VALUES (p_app, p_name, p_version, p_action, p_spec, p_filter, p_divided_by)
     ON CONFLICT (app, name, version) DO UPDATE SET last_declared_at = clock_timestamp()
     RETURNING * INTO stored;
     PERFORM awa.create_declared_rule(stored);
@@ -124,7 +125,7 @@ BEGIN
     IF NOT EXISTS (SELECT FROM awa.rule_declarations) THEN RETURN 0; END IF;
     PERFORM pg_advisory_xact_lock(awa.declaration_lock(), 0);
     FOR rule IN
-        SELECT active.id, wanted.version, wanted.spec, wanted.filter,
+        SELECT active.id, wanted.version, wanted.spec, wanted.filter, wanted.divided_by,
                traits.admits AND (active.action, active.spec -> 'per')
                IS NOT DISTINCT FROM (wanted.action, wanted.spec -> 'per') AS is_adjusted
           FROM awa.active_rules active JOIN awa.rule_actions traits USING (action)
@@ -139,6 +140,7 @@ BEGIN
         IF rule.is_adjusted THEN
             UPDATE awa.active_rules active
                SET spec = rule.spec, filter = rule.filter, version = rule.version,
+                   divided_by = rule.divided_by,
                    swept_at = CASE WHEN active.filter = rule.filter THEN active.swept_at END
              WHERE active.id = rule.id;
         ELSE

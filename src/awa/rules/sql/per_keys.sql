@@ -1,4 +1,4 @@
--- The keys by which a rule can split jobs, and the check that its `per` is one of them.
+-- The keys by which a rule can split jobs, and the check that its `per` or `cost` is one of them.
 -- rules/groups.py checks the rules of other interfaces.
 
 -- Returns each `per` for which some of these jobs have a value, with the number of those jobs and
@@ -56,7 +56,9 @@ END;
 -- Raises an error if no job whose labels a filter allows has a value for `per`, while some have a
 -- similar key. Keeps no lock.
 -- bound: up to the first job with a value, which may be the whole store; the keys of 100 jobs
-CREATE OR REPLACE FUNCTION awa.refuse_wrong_per(p_per text, p_filter jsonb) RETURNS void
+-- params: the name of the value; the filter; the field of the spec that has the name
+CREATE OR REPLACE FUNCTION awa.refuse_wrong_per(p_per text, p_filter jsonb,
+                                                p_field text DEFAULT 'per') RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     meant text;
@@ -69,8 +71,9 @@ BEGIN
                  FROM awa.jobs job,
                       awa.allows_labels(p_filter, job.kind, job.queue, job.priority, job.tags) ok
                 WHERE ok LIMIT 100)) keys
-     WHERE awa.is_similar_key(p_per, keys.name) AND NOT awa.is_secret_name(keys.name)
-       AND NOT awa.is_internal_path(keys.name)
+     WHERE awa.is_similar_key(p_per, keys.name) AND NOT awa.is_internal_path(keys.name)
+       AND NOT CASE p_field WHEN 'cost' THEN awa.names_secret(p_field, keys.name)
+                            ELSE awa.is_secret_name(keys.name) END
      ORDER BY keys.jobs DESC, keys.name LIMIT 1;
     IF FOUND AND NOT EXISTS (
         SELECT FROM awa.jobs job,
@@ -79,9 +82,10 @@ BEGIN
                                    job.metadata) value
          WHERE CASE WHEN ok THEN value IS NOT NULL END) THEN
         RAISE EXCEPTION 'no matching job has a value for %, but they have %', p_per, meant
-            USING ERRCODE = '22023', COLUMN = 'per', HINT = format(
-                'To split these jobs, use %s. If later jobs will have %s, create the rule after '
-                'the first of them, or declare it in code.', meant, p_per);
+            USING ERRCODE = '22023', COLUMN = p_field, HINT = format(
+                'To %s these jobs, use %s. If later jobs will have %s, create the rule after '
+                'the first of them, or declare it in code.',
+                CASE p_field WHEN 'cost' THEN 'weigh' ELSE 'split' END, meant, p_per);
     END IF;
     -- Rolling the block back releases its locks.
     RAISE EXCEPTION 'release the locks' USING ERRCODE = 'AW003';

@@ -3,10 +3,18 @@
 -- step enforces the limit, so a job that was let through too early is simply held again.
 --
 -- Each row of awa.rule_starts has a running total. So the starts of a period are the difference
--- between two rows, however many jobs have started.
+-- between two rows, however many jobs have started. quotas.sql has the limits with a `cost`.
+
+-- Returns the spec of a rule, with this database's share of the limits that a fleet divides.
+CREATE OR REPLACE FUNCTION awa.own_spec(p_spec jsonb, p_divided_by int) RETURNS jsonb
+LANGUAGE sql STABLE
+    RETURN CASE WHEN p_divided_by IS NULL THEN p_spec ELSE p_spec || jsonb_strip_nulls(
+        jsonb_build_object(
+            'max_running', awa.own_share((p_spec ->> 'max_running')::bigint, p_divided_by),
+            'rate_limit', awa.own_share((p_spec ->> 'rate_limit')::bigint, p_divided_by))) END;
 
 -- Returns how many more jobs of each value may start under a limit. The caller locks the rule if it
--- starts them.
+-- starts them. A rate with a `cost` is left to awa.within_quota.
 -- index: rule_attempts primary key, rule_starts_by_value, the indexes of awa.own_positions
 -- bound: the rule's running jobs, and two probes for each value
 -- params: the rule, its spec, distinct keys (null: the limit has no `per`)
@@ -14,27 +22,45 @@ CREATE OR REPLACE FUNCTION awa.rooms_in_limit(p_rule uuid, p_spec jsonb, p_keys 
 RETURNS TABLE (value_key bigint, room bigint)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    now_ constant timestamptz := clock_timestamp();
-    since constant timestamptz
-        := now_ - make_interval(secs => (p_spec ->> 'rate_period_seconds')::float8);
+    unlimited constant bigint := 2147483647;
     running constant jsonb
         := CASE WHEN p_spec ? 'max_running' THEN awa.running_by_value(p_rule) END;
 BEGIN
     -- A limit that the spec lacks gives null, which `least` ignores.
     RETURN QUERY
     SELECT given.key, greatest(0, least(
+               unlimited,
                (p_spec ->> 'max_running')::bigint
                    - coalesce((running ->> lookup.key::text)::bigint, 0),
-               CASE WHEN since IS NOT NULL THEN (p_spec ->> 'rate_limit')::bigint - coalesce(
-                   awa.value_starts_so_far(p_rule, lookup.key, now_) - (
-                       SELECT coalesce(starts.value_total, starts.total) - starts.jobs
-                         FROM awa.rule_starts starts
-                        WHERE starts.rule_id = p_rule
-                          AND starts.value_key BETWEEN lookup.key AND lookup.key
-                          AND starts.at > since AND starts.at <= now_
-                        ORDER BY starts.value_key, starts.at LIMIT 1),
-                   0) END))
+               CASE WHEN p_spec ? 'rate_limit' AND NOT p_spec ? 'cost'
+                    THEN (p_spec ->> 'rate_limit')::bigint
+                         - (awa.used_in_period(p_rule, p_spec, lookup.key)).jobs END))
       FROM unnest(p_keys) given(key), coalesce(given.key, 0) lookup(key);
+END $$;
+
+-- Returns how many jobs of a value have started in the last period of a rate, and their cost.
+-- index: rule_starts_by_value
+-- bound: two probes
+CREATE OR REPLACE FUNCTION awa.used_in_period(p_rule uuid, p_spec jsonb, p_key bigint,
+                                              OUT jobs bigint, OUT cost numeric)
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    now_ constant timestamptz := clock_timestamp();
+    -- From the start of the claim, so that the limit also holds for the jobs' `attempted_at`.
+    since constant timestamptz
+        := statement_timestamp()
+           - make_interval(secs => (p_spec ->> 'rate_period_seconds')::float8);
+    so_far constant record := awa.value_starts_so_far(p_rule, p_key, now_);
+BEGIN
+    SELECT so_far.jobs - coalesce(starts.value_total, starts.total) + starts.jobs,
+           so_far.cost - coalesce(starts.cost_total, starts.value_total, starts.total)
+               + coalesce(starts.cost, starts.jobs)
+      INTO jobs, cost
+      FROM awa.rule_starts starts
+     WHERE starts.rule_id = p_rule AND starts.value_key BETWEEN p_key AND p_key
+       AND starts.at > since AND starts.at <= now_
+     ORDER BY starts.value_key, starts.at LIMIT 1;
+    IF NOT FOUND THEN jobs := 0; cost := 0; END IF;
 END $$;
 
 -- Returns the running total of a rule's starts at a time.
@@ -47,17 +73,20 @@ BEGIN
                       ORDER BY starts.at DESC, starts.total DESC LIMIT 1), 0);
 END $$;
 
--- As awa.starts_so_far, for one value. The range condition and the order force
--- rule_starts_by_value.
-CREATE OR REPLACE FUNCTION awa.value_starts_so_far(p_rule uuid, p_key bigint, p_at timestamptz)
-RETURNS bigint
+-- As awa.starts_so_far, for the jobs of one value and their cost. The range condition and the order
+-- force rule_starts_by_value.
+CREATE OR REPLACE FUNCTION awa.value_starts_so_far(p_rule uuid, p_key bigint, p_at timestamptz,
+                                                   OUT jobs bigint, OUT cost numeric)
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-    RETURN coalesce((SELECT coalesce(starts.value_total, starts.total) FROM awa.rule_starts starts
-                      WHERE starts.rule_id = p_rule AND starts.value_key BETWEEN p_key AND p_key
-                        AND starts.at <= p_at
-                      ORDER BY starts.value_key DESC, starts.at DESC, starts.total DESC LIMIT 1),
-                    0);
+    SELECT coalesce(starts.value_total, starts.total),
+           coalesce(starts.cost_total, starts.value_total, starts.total)
+      INTO jobs, cost
+      FROM awa.rule_starts starts
+     WHERE starts.rule_id = p_rule AND starts.value_key BETWEEN p_key AND p_key
+       AND starts.at <= p_at
+     ORDER BY starts.value_key DESC, starts.at DESC, starts.total DESC LIMIT 1;
+    IF NOT FOUND THEN jobs := 0; cost := 0; END IF;
 END $$;
 
 -- Returns the positions of the open attempts that count towards a rule's max_running.
@@ -102,11 +131,12 @@ END $$;
 -- and with `per` also the values that have no held job.
 -- index: rule_jobs primary key, the indexes of awa.is_holding and awa.rooms_in_limit
 -- bound: the given jobs
--- params: as awa.apply_rules, with the matching jobs in order, their keys and their values
+-- params: as awa.apply_rules, with the matching jobs in order, their positions, keys and values
 -- A new job doesn't pass jobs of its queue and value that the rule holds. A claim never waits for
 -- the rule's lock: it holds the jobs, and a later claim lets them through.
 CREATE OR REPLACE FUNCTION awa.exempt_from_limit(
-    p_rule uuid, p_lane int, p_ids bigint[], p_keys bigint[], p_values text[], p_claim_no bigint)
+    p_rule uuid, p_lane int, p_ids bigint[], p_seqs bigint[], p_keys bigint[], p_values text[],
+    p_claim_no bigint)
 RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
@@ -116,6 +146,7 @@ DECLARE
     blocked bigint[];
     ids bigint[] := p_ids;
     rooms jsonb;
+    admitted bigint[];
 BEGIN
     IF p_claim_no IS NULL AND awa.observes(spec) THEN RETURN p_ids; END IF;
     SELECT array_agg(job.key), array_agg(coalesce(job.key, 0)) FILTER (
@@ -123,8 +154,10 @@ BEGIN
                OR awa.is_holding(p_rule, job.key, queue))
       INTO keys, blocked FROM (SELECT DISTINCT unnest(p_keys)) job(key);
     IF blocked IS NOT NULL THEN
-        SELECT coalesce(array_agg(job.id), '{}'), array_agg(job.key), array_agg(job.value)
-          INTO ids, p_keys, p_values FROM unnest(p_ids, p_keys, p_values) job(id, key, value)
+        SELECT coalesce(array_agg(job.id), '{}'), array_agg(job.seq), array_agg(job.key),
+               array_agg(job.value)
+          INTO ids, p_seqs, p_keys, p_values
+          FROM unnest(p_ids, p_seqs, p_keys, p_values) job(id, seq, key, value)
          WHERE coalesce(job.key, 0) <> ALL (blocked)
             OR (SELECT ruled.outcome FROM awa.rule_jobs ruled
                  WHERE ruled.rule_id = p_rule AND ruled.job_id = job.id) = 'let_through';
@@ -134,33 +167,45 @@ BEGIN
         IF NOT FOUND THEN RETURN CASE WHEN awa.observes(spec) THEN p_ids ELSE '{}' END; END IF;
         PERFORM awa.pause_point('rules.after_limit_lock');
         -- New statements, so that they count the claims of earlier holders of the lock.
-        spec := (SELECT rule.spec FROM awa.rules rule WHERE rule.id = p_rule);
+        spec := (SELECT awa.own_spec(rule.spec, rule.divided_by) FROM awa.rules rule
+                  WHERE rule.id = p_rule);
         rooms := (SELECT jsonb_object_agg(coalesce(capacity.value_key, 0), capacity.room)
                     FROM awa.rooms_in_limit(p_rule, spec, keys) capacity);
-        IF awa.observes(spec) THEN
-            PERFORM awa.note_excess(p_rule, p_keys, p_values, rooms);
-        ELSE
-            ids := ARRAY(SELECT ranked.id FROM (
-                             SELECT job.id, coalesce(job.key, 0) AS key,
-                                    row_number() OVER (PARTITION BY job.key ORDER BY job.no)
-                                        AS place
-                               FROM unnest(ids, p_keys) WITH ORDINALITY job(id, key, no)) ranked
-                          WHERE ranked.place <= (rooms ->> ranked.key::text)::bigint);
+        admitted := ARRAY(SELECT ranked.id FROM (
+                              SELECT job.id, coalesce(job.key, 0) AS key,
+                                     row_number() OVER (PARTITION BY job.key ORDER BY job.no)
+                                         AS place
+                                FROM unnest(ids, p_keys) WITH ORDINALITY job(id, key, no)) ranked
+                           WHERE ranked.place <= (rooms ->> ranked.key::text)::bigint);
+        IF spec ? 'cost' THEN
+            admitted := ARRAY(
+                SELECT unnest(awa.within_quota(
+                           p_rule, spec, coalesce(job.key, 0), array_agg(job.id ORDER BY job.no),
+                           array_agg(awa.cost_at(spec ->> 'cost', p_lane, job.seq)
+                                     ORDER BY job.no)))
+                  FROM unnest(ids, p_seqs, p_keys) WITH ORDINALITY job(id, seq, key, no)
+                 WHERE job.id = ANY (admitted) GROUP BY job.key);
         END IF;
+        IF awa.observes(spec) THEN
+            PERFORM awa.note_excess(p_rule, array_agg(job.key), array_agg(job.value))
+               FROM unnest(ids, p_keys, p_values) job(id, key, value)
+              WHERE job.id <> ALL (admitted);
+        END IF;
+        ids := admitted;
     END IF;
     RETURN CASE WHEN awa.observes(spec) THEN p_ids ELSE ids END;
 END $$;
 
 -- Records the values whose jobs exceed a limit that only observes. The caller has locked the rule.
--- params: the rule; the key and the value of each job that starts; the room of each key
-CREATE OR REPLACE FUNCTION awa.note_excess(p_rule uuid, p_keys bigint[], p_values text[],
-                                           p_rooms jsonb) RETURNS void
+-- params: the rule; the key and the value of each job that the limit would hold
+CREATE OR REPLACE FUNCTION awa.note_excess(p_rule uuid, p_keys bigint[], p_values text[])
+RETURNS void
 LANGUAGE sql VOLATILE AS $$
     INSERT INTO awa.rule_values AS tracked (rule_id, value_key, value, state, due_at)
     SELECT p_rule, coalesce(given.key, 0), left(min(given.value), 200), 'limited',
            clock_timestamp() + interval '1 minute'
       FROM unnest(p_keys, p_values) given(key, value)
-     GROUP BY given.key HAVING count(*) > (p_rooms ->> coalesce(given.key, 0)::text)::bigint
+     GROUP BY given.key
     ON CONFLICT (rule_id, value_key) DO UPDATE SET due_at = excluded.due_at
      WHERE tracked.due_at < excluded.due_at - interval '10 seconds';
 $$;
@@ -185,16 +230,28 @@ BEGIN
     END IF;
     IF rule.spec ? 'rate_limit' THEN
         before := awa.starts_so_far(p_rule, now_);
-        INSERT INTO awa.rule_starts (rule_id, at, value_key, jobs, total, value_total)
+        INSERT INTO awa.rule_starts
+               (rule_id, at, value_key, jobs, total, value_total, cost, cost_total)
         SELECT p_rule, now_, by_value.key, by_value.jobs,
                before + sum(by_value.jobs) OVER (ORDER BY by_value.key),
-               awa.value_starts_so_far(p_rule, by_value.key, now_) + by_value.jobs
+               so_far.jobs + by_value.jobs, coalesce(by_value.cost, by_value.jobs),
+               so_far.cost + coalesce(by_value.cost, by_value.jobs)
           FROM (SELECT given.key, count(*) - awa.count_expired(
                            p_lane, range_agg(int8range(given.seq, given.seq + 1)),
-                           statement_timestamp())
+                           statement_timestamp()),
+                       sum(awa.cost_at(rule.spec ->> 'cost', p_lane, given.seq))
                   FROM unnest(p_seqs, p_keys) given(seq, key) GROUP BY given.key)
-               by_value(key, jobs)
+               by_value(key, jobs, cost),
+               awa.value_starts_so_far(p_rule, by_value.key, now_) so_far
          WHERE by_value.jobs > 0 ON CONFLICT DO NOTHING;
+    END IF;
+    IF rule.spec ? 'cost' AND NOT awa.observes(rule.spec) THEN
+        DELETE FROM awa.rule_reservations reserved
+         WHERE reserved.rule_id = p_rule AND reserved.value_key = ANY (p_keys)
+           AND reserved.job_id = ANY (ARRAY(
+                   SELECT (SELECT entry.job_id FROM awa.ready_entries entry
+                            WHERE entry.lane_id = p_lane AND entry.lane_seq = seq LIMIT 1)
+                     FROM unnest(p_seqs) seq));
     END IF;
 END $$;
 
@@ -202,7 +259,7 @@ END $$;
 -- index: deferred_jobs_held
 CREATE OR REPLACE FUNCTION awa.limits_holding(p_queue text) RETURNS TABLE (id uuid, spec jsonb)
 LANGUAGE sql STABLE AS $$
-    SELECT rule.id, rule.spec FROM awa.active_rules rule
+    SELECT rule.id, awa.own_spec(rule.spec, rule.divided_by) FROM awa.active_rules rule
      WHERE CASE rule.action WHEN 'limit' THEN awa.is_holding(rule.id, NULL, p_queue) END;
 $$;
 
@@ -213,7 +270,8 @@ $$;
 -- bound: p_limit jobs and 100 values for each limit, and the held jobs of other kinds before them
 -- params: the queue, the limit and the kinds of a claim (null: all)
 -- With `per`, they go to the turn lane. At the end of a long backlog, each value would get no more
--- than its limit for each pass through that backlog.
+-- than its limit for each pass through that backlog. So they do with a `cost`, because the quota
+-- that a job has reserved stays unused until the job is claimed.
 CREATE OR REPLACE FUNCTION awa.let_through(p_queue text, p_limit int, p_kinds text[]) RETURNS float8
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
@@ -223,6 +281,7 @@ DECLARE
     rule record;
     value record;
     ids bigint[];
+    locked bigint[];
 BEGIN
     FOR rule IN SELECT * FROM awa.limits_holding(p_queue) LOOP
         CONTINUE WHEN p_kinds IS NOT NULL AND NOT awa.is_holding_kinds(rule.id, p_queue, p_kinds);
@@ -231,22 +290,32 @@ BEGIN
         FOR value IN SELECT * FROM awa.rooms_in_limit(rule.id, rule.spec, CASE
                          WHEN rule.spec ? 'per' THEN awa.held_keys(rule.id, values_max)
                          ELSE '{NULL}' END) capacity WHERE capacity.room > 0 LOOP
+            IF rule.spec ? 'cost' THEN
+                CONTINUE WHEN awa.awaits_quota(rule.id, rule.spec, coalesce(value.value_key, 0),
+                                               p_queue, p_kinds);
+            END IF;
             -- Without the lock, the next claim couldn't start them either.
             PERFORM FROM awa.rules stored WHERE stored.id = rule.id FOR NO KEY UPDATE SKIP LOCKED;
             EXIT WHEN NOT FOUND;
-            ids := ids || awa.lock_held(rule.id, value.value_key, p_queue,
-                                        least(value.room, p_limit - cardinality(ids)), p_kinds);
+            locked := awa.lock_held(rule.id, value.value_key, p_queue,
+                                    least(value.room, p_limit - cardinality(ids)), p_kinds);
+            IF rule.spec ? 'cost' THEN
+                locked := awa.reserve_quota(rule.id, rule.spec, coalesce(value.value_key, 0),
+                                            p_queue, p_kinds, locked);
+            END IF;
+            ids := ids || locked;
             EXIT WHEN cardinality(ids) >= p_limit;
         END LOOP;
         CONTINUE WHEN ids = '{}';
-        PERFORM awa.admit_jobs(rule.id, ids, rule.spec ? 'per');
+        PERFORM awa.admit_jobs(rule.id, ids, rule.spec ?| '{per,cost}');
         again_s := 0;
     END LOOP;
     RETURN again_s;
 END $$;
 
 -- Returns those of the queues in which a claim could release jobs of these kinds: a fair rule holds
--- some, or a limit does and has room. One call replaces a claim in each of the queues.
+-- some, or a limit does and has room. One call replaces a claim in each of the queues. A quota
+-- always counts as room, because claims renew its reservations.
 -- index: the indexes of awa.is_holding_kinds, awa.held_keys and awa.rooms_in_limit;
 --        deferred_jobs_held_by_value
 -- bound: for each rule, the queues; 1,000 values of each limit, and the queues of those with room
@@ -258,7 +327,9 @@ DECLARE
     rule record;
     queues text[];
 BEGIN
-    FOR rule IN SELECT active.id, active.action, active.spec FROM awa.active_rules active
+    FOR rule IN SELECT active.id, active.action,
+                       awa.own_spec(active.spec, active.divided_by) AS spec
+                  FROM awa.active_rules active
                  WHERE active.action IN ('limit', 'fair') AND p_queues <> '{}' LOOP
         IF rule.action = 'fair' THEN
             queues := p_queues;
@@ -284,4 +355,166 @@ BEGIN
         RETURN QUERY SELECT queue FROM unnest(queues) queue
                       WHERE awa.is_holding_kinds(rule.id, queue, p_kinds);
     END LOOP;
+END $$;
+
+-- Limits with a `cost`. Their rate is a *quota*, which limits the sum of the costs of the jobs that
+-- start in a period. A job that costs more than the whole quota starts alone in an empty period.
+--
+-- Small jobs would take the quota as fast as it returns, so that a large job never fits. Therefore
+-- the first held job that doesn't fit *reserves* its cost, and other jobs need room beyond that.
+-- The claims that could start the job renew the reservation. Without them it lapses, so that a
+-- queue without workers doesn't stop the rule's other queues.
+
+-- Returns the number that a job has for a rule's `cost`, or null unless it is at least 0.
+-- Unlike `per`, it also reads large arguments, because their jobs tend to cost the most.
+CREATE OR REPLACE FUNCTION awa.stated_cost(p_cost text, p_tags text[], p_args json,
+                                           p_metadata jsonb) RETURNS numeric
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    number_max_chars constant int := 1000;
+    name constant text := substr(p_cost, 5);
+    stated constant text := CASE
+        WHEN starts_with(p_cost, 'arg:') THEN awa.arg_key(p_args, name)
+        ELSE (SELECT * FROM awa.rule_value(p_cost, name, NULL, p_tags, NULL, p_metadata)) END;
+BEGIN
+    RETURN CASE WHEN length(stated) <= number_max_chars AND stated ~ '^[0-9]+([.][0-9]+)?$'
+                THEN stated::numeric END;
+END $$;
+
+-- Returns how much of a quota a job takes. An expired job never starts, so it takes nothing.
+CREATE OR REPLACE FUNCTION awa.job_cost(p_cost text, p_tags text[], p_args json, p_metadata jsonb,
+                                        p_created_at timestamptz) RETURNS numeric
+LANGUAGE sql STABLE
+    RETURN CASE WHEN awa.is_expired(p_metadata, p_created_at, statement_timestamp()) THEN 0
+                ELSE coalesce(awa.stated_cost(p_cost, p_tags, p_args, p_metadata), 1) END;
+
+-- As awa.job_cost, for the job at a position.
+-- index: ready_entries (lane_id, lane_seq)
+CREATE OR REPLACE FUNCTION awa.cost_at(p_cost text, p_lane int, p_seq bigint) RETURNS numeric
+LANGUAGE plpgsql VOLATILE STRICT
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
+BEGIN
+    RETURN (SELECT awa.job_cost(p_cost, entry.tags, entry.args, entry.metadata, entry.created_at)
+              FROM awa.ready_entries entry
+             WHERE entry.lane_id = p_lane AND entry.lane_seq = p_seq LIMIT 1);
+END $$;
+
+-- Returns the reservations that count. Their job is held by the rule in a queue that isn't paused,
+-- or is on its way to a claim and hasn't been held by another rule since.
+-- index: rule_reservations, deferred_jobs and queue_meta primary keys, rule_jobs (job_id)
+-- bound: the value's reservations: one for each queue, and the jobs that were let through
+CREATE OR REPLACE FUNCTION awa.live_reservations(p_rule uuid, p_key bigint)
+RETURNS SETOF awa.rule_reservations
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    lapse_s constant float8 := 10;
+    now_ constant timestamptz := clock_timestamp();
+BEGIN
+    RETURN QUERY
+    SELECT reserved.* FROM awa.rule_reservations reserved
+     WHERE reserved.rule_id = p_rule AND reserved.value_key = p_key
+       AND reserved.renewed_at BETWEEN now_ - make_interval(secs => lapse_s) AND now_
+       AND coalesce(
+           (SELECT (held.held_by = p_rule AND settings.paused IS NOT TRUE) IS TRUE
+              FROM awa.deferred_jobs held LEFT JOIN awa.queue_meta settings USING (queue)
+             WHERE held.job_id = reserved.job_id),
+           (SELECT ruled.rule_id = p_rule AND ruled.outcome = 'let_through' FROM awa.rule_jobs ruled
+             WHERE ruled.job_id = reserved.job_id ORDER BY ruled.at DESC LIMIT 1));
+END $$;
+
+-- Returns those of a value's jobs that the quota has room for. Jobs with a reservation come first,
+-- whether they are given or not, and no job passes one that doesn't fit.
+-- index: rule_starts_by_value, the indexes of awa.live_reservations
+-- bound: the given jobs
+-- params: the rule, its spec, the value's key (0: no `per`); the jobs in order, and their costs
+CREATE OR REPLACE FUNCTION awa.within_quota(p_rule uuid, p_spec jsonb, p_key bigint, p_ids bigint[],
+                                            p_costs numeric[]) RETURNS bigint[]
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    quota constant numeric := p_spec ->> 'rate_limit';
+    used constant record := awa.used_in_period(p_rule, p_spec, p_key);
+BEGIN
+    RETURN ARRAY(
+        SELECT line.job_id
+          FROM (SELECT job_id, given.no, own.cost,
+                       sum(own.cost) OVER (ORDER BY reserved.since, given.no, job_id) - own.cost
+                           AS cost_ahead
+                  FROM unnest(p_ids, p_costs) WITH ORDINALITY given(job_id, cost, no)
+                  FULL JOIN awa.live_reservations(p_rule, p_key) reserved USING (job_id)
+                 CROSS JOIN coalesce(given.cost, reserved.cost) own(cost)) line
+         WHERE line.no IS NOT NULL
+           AND used.cost + line.cost_ahead + least(line.cost, quota) <= quota
+         ORDER BY line.no);
+END $$;
+
+-- Returns the reservations, live or not, of the held jobs that a claim could start.
+-- index: rule_reservations and deferred_jobs primary keys
+-- params: the rule, the value's key (0: no `per`); the claim's queue and kinds (null: all)
+CREATE OR REPLACE FUNCTION awa.reservations_for_claim(p_rule uuid, p_key bigint, p_queue text,
+                                                      p_kinds text[])
+RETURNS SETOF awa.rule_reservations
+LANGUAGE sql VOLATILE AS $$
+    SELECT reserved.* FROM awa.rule_reservations reserved
+     WHERE reserved.rule_id = p_rule AND reserved.value_key = p_key
+       AND (SELECT held.held_by = p_rule AND held.queue = p_queue
+                   AND (held.kind = ANY (p_kinds)) IS NOT FALSE
+              FROM awa.deferred_jobs held WHERE held.job_id = reserved.job_id);
+$$;
+
+-- Returns whether a claim's next job has a recent reservation, and still doesn't fit. Most polls
+-- end here, without a lock and without reading arguments.
+-- params: as awa.reservations_for_claim, with the rule's spec
+CREATE OR REPLACE FUNCTION awa.awaits_quota(p_rule uuid, p_spec jsonb, p_key bigint, p_queue text,
+                                            p_kinds text[]) RETURNS boolean
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    renew_s constant float8 := 3;
+    now_ constant timestamptz := clock_timestamp();
+BEGIN
+    RETURN (SELECT awa.within_quota(p_rule, p_spec, p_key, array_agg(reserved.job_id),
+                                    array_agg(reserved.cost)) = '{}'
+              FROM awa.reservations_for_claim(p_rule, p_key, p_queue, p_kinds) reserved
+            HAVING bool_and(reserved.renewed_at
+                            BETWEEN now_ - make_interval(secs => renew_s) AND now_)) IS TRUE;
+END $$;
+
+-- Returns the held jobs that fit into the quota. Reserves it for them, and for the first job that
+-- doesn't fit. The caller has locked the rule.
+-- index: deferred_jobs primary key, the indexes of awa.within_quota
+-- bound: the given jobs
+-- params: as awa.awaits_quota; the first held jobs, locked. No more than their number is returned.
+CREATE OR REPLACE FUNCTION awa.reserve_quota(p_rule uuid, p_spec jsonb, p_key bigint, p_queue text,
+                                             p_kinds text[], p_first bigint[]) RETURNS bigint[]
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
+DECLARE
+    -- Jobs with a higher priority may have come before these since they made their reservation.
+    reserved constant bigint[] := ARRAY(
+        SELECT own.job_id FROM awa.reservations_for_claim(p_rule, p_key, p_queue, p_kinds) own
+         ORDER BY own.since);
+    ids bigint[];
+    costs numeric[];
+    fitting bigint[];
+BEGIN
+    SELECT array_agg(line.job_id ORDER BY line.no), array_agg(held.cost ORDER BY line.no)
+      INTO ids, costs
+      FROM (SELECT job.id AS job_id, min(job.no) AS no
+              FROM unnest(reserved || p_first) WITH ORDINALITY job(id, no)
+             GROUP BY job.id ORDER BY min(job.no) LIMIT cardinality(p_first)) line
+     CROSS JOIN LATERAL (
+           SELECT awa.job_cost(p_spec ->> 'cost', job.tags, job.args, job.metadata, job.created_at)
+                      AS cost
+             FROM awa.deferred_jobs job
+            WHERE job.job_id = line.job_id AND (job.held_by = p_rule) IS TRUE
+              FOR UPDATE SKIP LOCKED) held;
+    -- Renew first, so that a job whose reservation has lapsed gets its place back.
+    UPDATE awa.rule_reservations own
+       SET renewed_at = clock_timestamp(), cost = costs[array_position(ids, own.job_id)]
+     WHERE own.rule_id = p_rule AND own.value_key = p_key AND own.job_id = ANY (ids);
+    fitting := awa.within_quota(p_rule, p_spec, p_key, ids, costs);
+    -- The jobs that fit reserve too, or the next job would pass them on their way to a claim.
+    INSERT INTO awa.rule_reservations (rule_id, value_key, job_id, cost, since)
+    SELECT p_rule, p_key, job.id, job.cost, clock_timestamp() + job.no * interval '1 microsecond'
+      FROM unnest(ids, costs) WITH ORDINALITY job(id, cost, no)
+     WHERE job.no <= cardinality(fitting) + 1 ON CONFLICT DO NOTHING;
+    RETURN fitting;
 END $$;

@@ -23,6 +23,15 @@ LANGUAGE sql IMMUTABLE AS $$
             'pwd,refreshtoken,secret,secretkey,sessionid,sessiontoken,ssn,token}');
 $$;
 
+-- Returns whether the `per` or the `cost` of a rule names a hidden value. As a cost, a number of
+-- tokens is no secret: see core/query/rule_values.py.
+CREATE OR REPLACE FUNCTION awa.names_secret(p_field text, p_name text) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN p_name ~ '^(arg|context|meta):' AND awa.is_secret_name(CASE p_field
+        WHEN 'cost' THEN regexp_replace(
+            p_name, 'token(s|[_-]?(count|cost|estimate|total|usage))(?![a-z])', '_', 'gi')
+        ELSE p_name END);
+
 -- Creates a rule and returns its id. Claims obey it from the commit on. Call awa.confirm_rule
 -- afterwards to wait for those that are in flight.
 -- params: action, spec and filter; allow_all, which confirms an empty filter; a reason; the expiry
@@ -39,9 +48,12 @@ BEGIN
         RAISE EXCEPTION 'the filter is empty; without a filter, the rule applies to every job'
             USING ERRCODE = '22023', COLUMN = 'filter',
             HINT = 'Pass a filter, or confirm with allow_all => true that you mean every job.';
-    ELSIF spec ->> 'per' ~ '^(arg|context|meta):' AND awa.is_secret_name(spec ->> 'per') THEN
+    ELSIF awa.names_secret('per', spec ->> 'per') THEN
         RAISE EXCEPTION 'a hidden field can''t be the value of a rule'
             USING ERRCODE = '22023', COLUMN = 'per', HINT = 'Use another field, or a tag.';
+    ELSIF awa.names_secret('cost', spec ->> 'cost') THEN
+        RAISE EXCEPTION 'a hidden field can''t be the cost of a rule'
+            USING ERRCODE = '22023', COLUMN = 'cost', HINT = 'Use another field, or a tag.';
     END IF;
     INSERT INTO awa.rules AS rule (action, spec, filter, reason, expires_at)
     VALUES (action, spec, filter, reason,
@@ -53,6 +65,7 @@ BEGIN
     -- After the insert, whose triggers have refused an invalid filter or spec.
     PERFORM awa.refuse_misspelt_exclusion(filter);
     PERFORM awa.refuse_wrong_per(spec ->> 'per', filter);
+    PERFORM awa.refuse_wrong_per(spec ->> 'cost', filter, 'cost');
     RETURN created;
 END $$;
 
@@ -400,6 +413,7 @@ BEGIN
     UPDATE awa.rules stored SET closed_at = now_ WHERE stored.id = p_id;
     DELETE FROM awa.rule_attempts attempt WHERE attempt.rule_id = p_id;
     DELETE FROM awa.rule_starts starts WHERE starts.rule_id = p_id;
+    DELETE FROM awa.rule_reservations reserved WHERE reserved.rule_id = p_id;
     DELETE FROM awa.rule_confirmations confirmed WHERE confirmed.rule_id = p_id;
     DELETE FROM awa.rule_values tracked
      WHERE tracked.rule_id = p_id;  -- first: its events read the others

@@ -1,3 +1,31 @@
+-- Returns how many databases divide a limit, and how many of them come after this one. These are
+-- the present members of the fleet. If node numbers were set without `awa migrate`, there is no
+-- roster, so the databases are those for which the limit was set, and each counts as the last.
+-- bound: the members of the fleet
+-- params: the number of databases for which the limit was set
+CREATE OR REPLACE FUNCTION awa.place_in_fleet(p_divided_by int, OUT databases int, OUT later int)
+LANGUAGE plpgsql STABLE STRICT AS $$
+DECLARE
+    own constant int := awa.node_number();
+BEGIN
+    SELECT coalesce(nullif(count(*), 0), p_divided_by), count(*) FILTER (WHERE member.node > own)
+      INTO databases, later
+      FROM awa.fleet_members member WHERE member.removed_at IS NULL OR member.node = own;
+END $$;
+
+-- Returns this database's share of a limit that its fleet divides. The first members get the
+-- remainder, and each gets at least 1, or its jobs would never start.
+CREATE OR REPLACE FUNCTION awa.share_of_fleet(p_limit bigint, p_divided_by int) RETURNS bigint
+LANGUAGE sql STABLE STRICT
+    RETURN (SELECT greatest(1, (p_limit + place.later) / place.databases)
+              FROM awa.place_in_fleet(p_divided_by) place);
+
+-- Returns how much of a limit this database may use. p_divided_by is null for its own limits.
+CREATE OR REPLACE FUNCTION awa.own_share(p_limit bigint, p_divided_by int) RETURNS bigint
+LANGUAGE sql STABLE
+    RETURN CASE WHEN p_divided_by IS NULL THEN p_limit
+                ELSE awa.share_of_fleet(p_limit, p_divided_by) END;
+
 -- Reduces the plan of a claim to what the limits of its queue allow, and notes why.
 CREATE OR REPLACE FUNCTION awa.limit_claim(INOUT plan awa.claim_plan)
 LANGUAGE plpgsql VOLATILE AS $$
@@ -39,7 +67,9 @@ BEGIN
     END IF;
     PERFORM awa.pause_point('limit.after_lock');
     -- A new statement, so that it sees the claims of earlier holders of the lock.
-    SELECT m.max_running, m.rate_limit, m.rate_period_s INTO limits FROM awa.queue_meta m
+    SELECT awa.own_share(m.max_running, m.running_divided_by) AS max_running,
+           awa.own_share(m.rate_limit, m.rate_divided_by) AS rate_limit, m.rate_period_s
+      INTO limits FROM awa.queue_meta m
      WHERE m.queue = p_queue;
     SELECT array_agg(l.lane_id) INTO lanes FROM awa.lanes l WHERE l.queue = p_queue;
     allowed := p_limit;

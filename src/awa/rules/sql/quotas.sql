@@ -1,0 +1,1 @@
+-- Limits with a cost.
