@@ -95,3 +95,14 @@ async def test_buttons_of_a_finding_select_the_first_jobs_of_its_cause(world, ap
     links = re.findall(r'href="([^"]+)">\s*Retry the jobs', (await api.get("/")).text)
     pages = [(await api.get(html.unescape(link))).text for link in links]
     assert sorted(re.search(r"Retry (\d) job", page)[1] for page in pages) == ["1", "2", "2"]
+
+
+async def test_more_workers_are_not_suggested_for_jobs_behind_a_waiting_workflow(world):
+    await world.conn.execute("""UPDATE awa.runtimes SET queues = '{"default": 10}'""")
+    await world.enqueue_keyed(2)
+    waiting = {"_awa_workflow": "keeps_key", "_awa_awaits": {"signals": ["approved"]}}
+    await world.finish(await world.claim(), "snoozed", delay_s=86_400, metadata=waiting)
+    await world.conn.execute(AGE, ["available"])
+    (finding,) = await found(world, "long_wait")
+    assert "wait for their concurrency keys" in finding.title
+    assert "More workers won't help" in finding.next_step

@@ -19,7 +19,7 @@ _OBSTACLES: Final[dict[Obstacle | Reason | None, str]] = {
     "busy": "has no free slot, and no recent ends of jobs are recorded",
     "held": "has jobs that start when a rule lets them",
     "unknown_kind": "has jobs of kinds that none of its workers knows",
-    "blocked": "has jobs waiting behind sequential jobs that have failed",
+    "blocked": "has jobs waiting behind failed sequential jobs or hanging handlers",
     "leaving": "has jobs that a rule will cancel or move",
 }
 _TRENDS: Final = {
@@ -30,7 +30,7 @@ _TRENDS: Final = {
 _REASONS: Final[dict[Reason, str]] = {
     "held": "held by a rule or an operation",
     "unknown_kind": "of kinds that none of its workers knows",
-    "blocked": "behind sequential jobs that have failed",
+    "blocked": "behind failed sequential jobs or hanging handlers",
     "leaving": "that a rule will cancel or move",
     "fair": "of a flood that a fair rule lets others pass",
     "concurrency_key": "waiting for a concurrency key",

@@ -33,6 +33,14 @@ JOBS = f"""
              FROM awa.ready_entries WHERE job_id = j.id
            ORDER BY seq DESC NULLS FIRST LIMIT 1) k
 """
+# A permit belongs to a job with its key that hasn't ended. Only a workflow keeps it outside the
+# lanes, and is then never parked.
+LEAKED_PERMITS = f"""
+    SELECT a.* FROM awa.concurrency_admissions a LEFT JOIN ({JOBS}) j ON j.id = a.job_id
+     WHERE j.key IS DISTINCT FROM a.key OR j.state IN ('completed', 'failed', 'cancelled')
+        OR j.kind <> 'flow' AND j.id IN (SELECT job_id FROM awa.deferred_jobs)
+        OR j.id IN (SELECT job_id FROM awa.parked_jobs)
+"""
 
 
 @dataclass(frozen=True)
@@ -119,6 +127,7 @@ class Memory:
     async def look(self, conn, by=None, changed=None):
         """Read the jobs and return their former values. `by` has changed the jobs `changed`."""
         before, self.jobs = self.jobs, {row["id"]: Seen(**row) for row in await rows(conn, JOBS)}
+        assert await rows(conn, LEAKED_PERMITS) == []
         self.debounced.follow(before, self.jobs)
         for id_, job in self.jobs.items():
             if job.state in ENDED or job.key != before.get(id_, job).key:
@@ -169,6 +178,7 @@ class Application:
             await child.run(n, TENANTS[0], full)
 
         options = {"queue": QUEUES[0], "max_attempts": 2, "unique_opts": REPLACE}
+        options["concurrency_key"] = "flow-{tenant}"
         client.workflow(kind=f"flow{RENAMED}", **options)(flow)
         self.tasks["flow"] = client.workflow(kind="flow", **options)(flow)
 

@@ -43,6 +43,6 @@ async def refuse_ancestor_keys(pool: Pool, workflow_id: int, entries: Sequence[E
             f"step {steps[ancestor['key']]} can't start: it has the same concurrency key as the "
             f"workflow {ancestor['kind']} (job {ancestor['job_id']}), which keeps the key until it "
             "ends, so they would wait for each other forever",
-            hint="give the child another key, or remove the workflow's key with "
-            f"`awa bulk set-concurrency` if it only limits the children; {RETRY_HINT}",
+            hint="if the key limits capacity, put it only on the children, and enqueue the "
+            f"workflow again; otherwise give the child another key; {RETRY_HINT}",
         )

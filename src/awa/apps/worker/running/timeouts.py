@@ -2,7 +2,7 @@
 
 An async handler is cancelled, and raises TimeoutError through its middleware. A handler that goes
 on, because it runs in a thread or waits for its own, loses its attempt as at a deadline. If it
-waits for its own thread, as with Django's ORM, its retry and its concurrency key wait too.
+waits for its own thread, as with Django's ORM, its retry waits even without a concurrency key.
 """
 
 from __future__ import annotations
