@@ -34,12 +34,18 @@ async def in_transaction(client, insert):
         await insert(tx)
 
 
+async def as_schedule(client, job):
+    await client.set_cron_job("daily", "0 9 * * *", job)
+    await client.trigger_cron_job("daily")
+
+
 WAYS = {
     "insert": lambda client, job: client.insert(job),
     "insert_many": lambda client, job: client.insert_many([job]),
     "draft": lambda client, job: client.insert_many([awa.Draft(job, queue=None)]),
     "dict": lambda client, job: client.insert({"card": job.card}, kind="charge"),
     "transaction": lambda client, job: in_transaction(client, lambda tx: tx.insert(job)),
+    "schedule": as_schedule,
     "bridge": lambda client, job: in_transaction(
         client, lambda tx: bridge.insert_many_jobs(tx.connection, [job])
     ),

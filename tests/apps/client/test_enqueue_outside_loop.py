@@ -2,6 +2,7 @@
 
 import asyncio
 import inspect
+import threading
 
 import pytest
 
@@ -56,3 +57,13 @@ def test_frameworks_see_an_async_function(producer):
 def test_task_of_an_async_client_waits_for_its_event_loop(database_url, producer):
     awa.AsyncClient(database_url).task(note).enqueue(1).close()
     assert numbers(producer) == []
+
+
+def test_blocking_calls_see_a_thread_local_scope(producer, monkeypatch):
+    monkeypatch.setattr("awa.core.context.hooks", [])
+    request = threading.local()
+    awa.before_enqueue(lambda: {"tenant": getattr(request, "tenant", None)}, scope=["tenant"])
+    task = producer.task(note, unique_opts={})
+    request.tenant = "acme"
+    job = task.enqueue(1)
+    assert producer.cancel_by_unique_key(task.draft(1)).id == job.id

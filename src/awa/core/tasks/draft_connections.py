@@ -89,9 +89,6 @@ def refuse_unused(jobs: Sequence[object], advice: str, *, used: object = None) -
             )
 
 
-warn_of_unused = refuse_unused
-
-
 def _shared_by(jobs: Sequence[object]) -> NamedConnection | None:
     connections = _named_by(jobs)
     if _is_declined.get() or (first := next(connections, None)) is None or first.has_ended():

@@ -96,8 +96,6 @@ def kind_without_task(job: object, options: Options, tasks: Tasks | None) -> str
 class PublishedOptions:
     """Completes the jobs of one call, command or request."""
 
-    warnings: Final[list[str]] = []
-
     def __init__(
         self, on_conflict: str | None = None, *, by_kind: dict[str, Options] | None = None
     ) -> None:
