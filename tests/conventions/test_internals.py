@@ -15,7 +15,7 @@ CHECKED = {
         "uvicorn.protocols.http.flow_control uvicorn.protocols.http.h11_impl uvicorn.server "
         "write_paused"
     ),
-    "bridge/drivers.py": "_top_xact",
+    "bridge/drivers.py": "_con _top_xact",
     "contrib/connection_users.py": (
         "single_thread_executor "
         "_cursor BaseDatabaseWrapper._cursor= BaseDatabaseWrapper.connect= "

@@ -80,7 +80,7 @@ OPTIONS = sorted(
     {*inspect.signature(awa.FunctionTask.options).parameters, *JOB_OPTIONS}
     - {"self", "options", "connection", "step"}
 )
-REFUSED = {"follow_up": {"unique_opts"}, "schedule": {"run_at", "delay"}}
+REFUSED = {"schedule": {"run_at", "delay"}}
 
 
 @pytest.mark.parametrize("way", WAYS)
