@@ -110,7 +110,8 @@ class ChangingMethods(ClientBase):
         enqueued. A fleet finds only jobs that were enqueued without a placement `key` or
         `database`, or else those in the database of `connection`.
 
-        As with `cancel`, no undo restarts a job with this key that is cancelled already.
+        It looks only in the caller's scope: see `awa.before_enqueue`. As with `cancel`, no undo
+        restarts a job with this key that is cancelled already.
 
         Args:
             args: The job's arguments.
