@@ -104,6 +104,16 @@ def _delay(name: str, backlog: queues.Backlog, facts: Mapping[str, Any]) -> Find
             f"awa job show {slow['ids'][0]}",
             job_id=slow["ids"][0],
         )
+    if not queues.needs_slots(outlook):
+        limited = Command.of("job", "list", "is:limited state:available")
+        return finding(
+            "long_wait",
+            Severity.WARNING,
+            f"The jobs of queue {name} wait for their concurrency keys",
+            f"{waiting} A job keeps its key until its handler stops, and a workflow until it ends.",
+            "More workers won't help. `awa job show` names the jobs that hold a waiting job's key.",
+            str(limited.plus_option("--queue", name)),
+        )
     return finding(
         "long_wait",
         Severity.WARNING,
