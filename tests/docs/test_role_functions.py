@@ -17,7 +17,10 @@ EVERYBODY |= {"applied_migrations", "needs_repair", "needs_recovery"}
 PRODUCER = EVERYBODY | {
     *("enqueue", "enqueue_alike", "enqueue_defaults", "enqueue_many", "send_signal"),
     *("set_schedule", "unset_schedule"),
-    *(f"celery_{name}" for name in ("forget", "publish", "revoke", "size_chords", "store")),
+    *(
+        f"celery_{name}"
+        for name in ("forget", "publish", "revoke", "size_chords", "store", "take_tick")
+    ),
 }
 OPERATOR = PRODUCER | {
     *("approve_batch_operation", "reject_batch_operation", "note_approval", "note_preview"),

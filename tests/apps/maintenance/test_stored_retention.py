@@ -30,7 +30,7 @@ async def kept_s(conn, period):
 
 async def pass_time(conn, interval):
     await conn.execute(
-        """UPDATE awa.runtimes SET started_at = started_at - %(by)s,
+        """UPDATE awa.runtimes SET started_at = started_at - %(by)s, ended_at = ended_at - %(by)s,
                                    heartbeat_at = heartbeat_at - %(by)s""",
         {"by": interval},
     )

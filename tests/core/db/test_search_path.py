@@ -103,7 +103,7 @@ def test_only_functions_for_producers_and_views_run_as_the_owner(rows: Rows) -> 
         *("schedule_times", "set_schedule", "unset_schedule"),
         *(
             f"celery_{name}"
-            for name in ("forget", "publish", "read", "revoke", "size_chords", "store")
+            for name in ("forget", "publish", "read", "revoke", "size_chords", "store", "take_tick")
         ),
         "erase_mentions",
         "erase_records",

@@ -12,8 +12,20 @@ LANGUAGE sql STABLE
         86400 * CASE p_name WHEN 'completed' THEN 1 WHEN 'result' THEN 1 WHEN 'failed' THEN 30
                             WHEN 'callback' THEN 7 WHEN 'dlq' THEN 90 WHEN 'batch_op' THEN 90 END);
 
+-- Returns the runtimes that are alive, or have ended since a time.
+-- index: runtimes_unsettled, runtimes_ended
+CREATE OR REPLACE FUNCTION awa.runtimes_since(p_since timestamptz)
+RETURNS TABLE (is_alive boolean, roles text[], retention jsonb, started_at timestamptz,
+               heartbeat_at timestamptz)
+LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+BEGIN
+    RETURN QUERY
+    SELECT r.state = 'alive', r.roles, r.retention, r.started_at, r.heartbeat_at FROM awa.runtimes r
+     WHERE r.state = 'alive' OR r.ended_at >= p_since;
+END $$;
+
 -- Returns the age in seconds at which the leader deletes a record.
--- index: seq scan of runtimes, a small table
+-- index: as awa.runtimes_since
 -- A process that doesn't report its settings may have set a longer period than the default. So a
 -- default deletes nothing until its successor has had an hour to start. Every leader records its
 -- period for completed jobs in awa.ring_retention.
@@ -22,13 +34,12 @@ LANGUAGE sql STABLE
     RETURN CASE
         WHEN p_name = 'completed'
           OR EXISTS (SELECT FROM awa.retention stored WHERE stored.name = p_name)
-          OR NOT EXISTS (SELECT FROM awa.runtimes runtime
-                          WHERE runtime.retention IS NULL AND 'maintenance' = ANY (runtime.roles)
-                            AND runtime.heartbeat_at > now() - interval '1 hour')
+          OR NOT EXISTS (SELECT FROM awa.runtimes_since(now() - interval '1 hour') runtime
+                          WHERE runtime.retention IS NULL AND 'maintenance' = ANY (runtime.roles))
         THEN awa.retention_s(p_name) ELSE 36500 * 86400::float8 END;
 
 -- Stores the periods that processes set, and returns awa.deletion_age_s for each period.
--- index: seq scan of runtimes, a small table
+-- index: as awa.runtimes_since
 -- A deletion can't be undone, so the longest period wins. A process that has stopped may only be
 -- restarting. It counts for ten more minutes, unless one that sets the period has started since.
 CREATE OR REPLACE FUNCTION awa.follow_retention()
@@ -38,15 +49,15 @@ DECLARE
     changed text[];
 BEGIN
     WITH reported AS (
-        SELECT setting.key AS name, setting.value::float8 AS keep_s, runtime.state,
+        SELECT setting.key AS name, setting.value::float8 AS keep_s, runtime.is_alive,
                runtime.heartbeat_at,
                max(runtime.started_at) OVER (PARTITION BY setting.key) AS latest_start
-          FROM awa.runtimes runtime, jsonb_each(runtime.retention) setting
+          FROM awa.runtimes_since(now() - interval '10 minutes') runtime,
+               jsonb_each(runtime.retention) setting
     ), written AS (
         INSERT INTO awa.retention AS target (name, keep_s)
         SELECT reported.name, max(reported.keep_s) FROM reported
-         WHERE reported.state = 'alive'
-            OR reported.heartbeat_at >= greatest(reported.latest_start, now() - interval '10 min')
+         WHERE reported.is_alive OR reported.heartbeat_at >= reported.latest_start
          GROUP BY reported.name
         -- An unchanged row isn't locked, and the order prevents deadlocks.
         EXCEPT SELECT stored.name, stored.keep_s FROM awa.retention stored ORDER BY 1
