@@ -185,7 +185,7 @@ async def test_equal_calls_have_the_same_unique_key(client: awa.AsyncClient) -> 
 
 
 async def test_job_of_an_older_version_runs(client: awa.AsyncClient) -> None:
-    await client.insert({"to": "ada", "removed": 1}, kind="mail", queue="email")
+    await client.insert({"to": "ada"}, kind="mail", queue="email")
     assert [ran.returned for ran in await drain(app)] == ["ada Hello False"]
 
 

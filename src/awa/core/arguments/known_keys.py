@@ -7,6 +7,7 @@ because that may read any key.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import cached_property
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from awa.core.arguments.schemas import nodes_of
@@ -45,12 +46,19 @@ class KnownKeys:
         self.is_flat = sum(node["type"] in (*_CLASSES, "definition-ref") for node in nodes) <= 1
         top = self._unwrapped(schema, {})[0]
         self._top = {*_fields_of(top, {}).by_key} if top["type"] in _CLASSES else set()
+        # orjson writes the values that a dataclass has cached.
+        classes = [
+            base for node in nodes if node["type"] == "dataclass" for base in node["cls"].mro()
+        ]
+        members = (member for base in classes for member in vars(base).items())
+        self._cached = {name for name, member in members if type(member) is cached_property}
 
     def unknown(self, document: Any, details: object) -> list[str]:
         """Return the paths of the unknown keys, without the fields that the caller hasn't set."""
         if type(document) is not dict or (self.is_flat and self._top.issuperset(document)):
             return []
-        return sorted(".".join(path) for path in self._search(self._schema, document, details, ()))
+        paths = self._search(self._schema, document, details, ())
+        return sorted(".".join(path) for path in paths if path[-1] not in self._cached)
 
     def _unwrapped(self, node: Any, config: Any) -> tuple[Any, Any]:
         """Return the schema that reads a value, and the configuration of its class."""

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, is_typeddict
 
 import orjson
 
@@ -219,11 +219,14 @@ def decoder(args_type: type[Any]) -> Callable[[bytes | str], Any]:
 
 @per_class
 def known_keys_of(args_type: type[Any]) -> known_keys.KnownKeys | None:
-    """Return the keys that a class reads, or None if its arguments stay plain JSON."""
+    """Return the keys that a class reads, or None if it accepts any."""
     try:
         return known_keys.KnownKeys(schemas.adapter_of(args_type).core_schema)
     except pydantic.PydanticUserError:  # see `decoder`
-        return None
+        if not is_typeddict(args_type):
+            return None
+        fields = {name: {"schema": {"type": "any"}} for name in args_type.__annotations__}
+        return known_keys.KnownKeys({"type": "typed-dict", "fields": fields})
 
 
 @per_class

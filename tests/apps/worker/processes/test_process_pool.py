@@ -180,7 +180,7 @@ def test_impossible_options_are_rejected(function: Any, options: Any, words: str
         awa.AsyncClient().task(**options)(function)
 
 
-async def test_returned_generator_is_an_unstorable_result(client: awa.AsyncClient) -> None:
+async def test_returned_generator_fails_its_job(client: awa.AsyncClient) -> None:
     task = await start(client)
-    with pytest.raises(awa.JobFailed, match="generator has no JSON form"):
+    with pytest.raises(awa.JobFailed, match="returned a generator"):
         await client.result(await task.enqueue("generate"))

@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from functools import cached_property
+from typing import TypedDict
 
 import pydantic
 import pytest
@@ -23,12 +25,17 @@ class PurgeModel(pydantic.BaseModel):
     number: int = pydantic.Field(alias="account")
 
 
+class PurgeDict(TypedDict):
+    account: int
+
+
+async def as_dict(job: awa.Job[PurgeDict]) -> None: ...
 async def as_function(account: int) -> None: ...
 async def as_dataclass(job: awa.Job[Purge]) -> None: ...
 async def as_model(job: awa.Job[PurgeModel]) -> None: ...
 
 
-@pytest.mark.parametrize("handler", [as_function, as_dataclass, as_model])
+@pytest.mark.parametrize("handler", [as_function, as_dataclass, as_model, as_dict])
 @pytest.mark.parametrize(("choice", "state"), [("warn", "completed"), ("wait", "scheduled")])
 async def test_each_unknown_argument_is_logged_once(database_url, caplog, handler, choice, state):
     async with awa.AsyncClient(database_url, unknown_args=choice) as client:
@@ -104,6 +111,45 @@ async def test_job_waits_only_for_the_fields_that_its_caller_has_set(client, dat
     assert [job.state for job in jobs] == ["completed", "scheduled"] * 2
     waits_for = [job.errors[-1]["arguments"] for job in jobs[1::2]]
     assert waits_for == [[f"{path}spared"], [f"{path}dryRun"]]
+
+
+@dataclass
+class Derived:
+    account: int
+
+    def __post_init__(self):
+        self.name = f"account {self.account}"
+
+    @cached_property
+    def double(self):
+        return 2 * self.account
+
+
+class Tagged(Options):
+    @pydantic.model_serializer(mode="wrap")
+    def add_version(self, write):
+        return write(self) | {"version": 1}
+
+
+async def test_keys_that_a_class_adds_itself_are_known(client):
+    @client.task
+    async def purge(options: Tagged) -> None: ...
+
+    client.task(Derived)(lambda job: None)
+    client.task(Tagged)(lambda job: None)
+    derived = Derived(7)
+    assert derived.double == 14
+    await client.insert_many([derived, Tagged(days=1), purge.draft(Tagged(days=1))])
+    assert [ran.outcome for ran in await drain(client, now=datetime.now(UTC))] == ["completed"] * 3
+
+
+async def test_job_waits_if_the_class_forbids_a_field_that_has_its_default(client, database_url):
+    class Strict(Options, extra="forbid"): ...
+
+    client.task(Strict, kind="purge")(lambda job: None)
+    async with awa.AsyncClient(database_url) as new:
+        await new.insert(NewOptions(), kind="purge")
+    assert [ran.outcome for ran in await drain(client, now=datetime.now(UTC))] == ["snoozed"]
 
 
 async def test_repair_of_the_doctor_removes_a_nested_field(client, conn, database_url):

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, Final, TypeVar
 
 import orjson
 
 from awa.apps.worker.attempts.attempt import Attempt
 from awa.apps.worker.attempts.unknown_kinds import UnknownArguments
-from awa.core.arguments.payload import known_keys_of
+from awa.core.arguments.payload import encode, known_keys_of
 from awa.core.arguments.signature import SHAPE_KEY
+from awa.core.errors import ValidationError
 from awa.core.logs import Log
 from awa.core.tasks.task import Task, Tasks
 
@@ -27,18 +30,31 @@ def read_known_args(attempt: Attempt, task: Task[A], tasks: Tasks) -> A:
         return attempt.read_args(task)
     try:
         args = attempt.read_args(task)
-    except Exception:  # a renamed argument is also missing under its old name
-        _check_names(attempt, task, tasks)
+    except Exception:  # an argument may have a new name, or its class may forbid other fields
+        _wait_or_warn(attempt, task, tasks, _unknown_names(task, attempt.row.args))
         raise
-    if signature is None or signature.may_drop_arguments:
-        _check_names(attempt, task, tasks)
+    may_drop = signature is None or signature.may_drop_arguments
+    if may_drop and (names := _dropped_names(attempt, task, args)):
+        _wait_or_warn(attempt, task, tasks, names)
     return args
 
 
-def _check_names(attempt: Attempt, task: Task[Any], tasks: Tasks) -> None:
+def _dropped_names(attempt: Attempt, task: Task[A], args: A) -> list[str]:
+    """Return the arguments that the caller has passed, and that reading them has dropped."""
+    metadata = attempt.row.metadata
+    shape = None if metadata is None else metadata.get(SHAPE_KEY)
+    details = shape.get("details") if isinstance(shape, dict) else None
+    names = _unknown_names(task, attempt.row.args, details)
+    if names and (task.signature is not None or not isinstance(args, dict)):
+        # A serializer or `__post_init__` may add keys that the class itself never reads.
+        write: Callable[[Any], bytes] = encode if task.signature is None else task.signature.write
+        with suppress(ValidationError, ValueError):  # then they all count as dropped
+            return sorted({*names}.difference(_unknown_names(task, write(args))))
+    return names
+
+
+def _wait_or_warn(attempt: Attempt, task: Task[Any], tasks: Tasks, names: list[str]) -> None:
     """Log each unknown argument once, and raise UnknownArguments unless the task drops them."""
-    if not (names := _unknown_names(attempt, task)):
-        return
     waits = (task.unknown_args or tasks.unknown_args) != "warn"
     consequence = "waits for a worker that knows it" if waits else "runs without it"
     logged = task.logged_args
@@ -47,18 +63,16 @@ def _check_names(attempt: Attempt, task: Task[Any], tasks: Tasks) -> None:
             logged.add(name)
             message = "the task %s doesn't know the argument %.100r, so job %d %s (logged once)"
             log.warning(message, task.kind, name, attempt.row.job_id, consequence)
-    if waits:
+    if waits and names:
         raise UnknownArguments(task.kind, names) from None
 
 
-def _unknown_names(attempt: Attempt, task: Task[Any]) -> list[str]:
+def _unknown_names(task: Task[Any], text: bytes | str, details: object = None) -> list[str]:
     known = known_keys_of(task.args_type) if task.signature is None else task.signature.known_keys
     if known is None:
         return []
     try:
-        stored = orjson.loads(attempt.row.args)
+        stored = orjson.loads(text)
     except ValueError:  # reading the arguments reports it
         return []
-    metadata = attempt.row.metadata
-    shape = metadata.get(SHAPE_KEY) if isinstance(metadata, dict) else None
-    return known.unknown(stored, shape.get("details") if isinstance(shape, dict) else None)
+    return known.unknown(stored, details)
