@@ -65,7 +65,7 @@ BOUNDED = {
             "celery.loaders.base celery.utils.saferepr celery.utils.time celery.worker "
             "celery.worker.consumer celery.worker.control celery.worker.request kombu.transport "
             "kombu.utils kombu.utils.encoding kombu.utils.imports celery.app.task "
-            "celery.utils.functional"
+            "celery.utils.functional Scheduler.apply_async="
         ),
     },
     "openpyxl": {"core/lists/workbooks.py": "_worksheet_path openpyxl.reader.excel"},

@@ -104,9 +104,9 @@ class TaskMethods(TaskClient):
                 (argument objects or drafts). They are inserted in the transaction that completes
                 the job.
             on_failed: Like `on_completed`, for a job that fails permanently.
-            unknown_args: What to do if a job has an argument that the task doesn't accept. "warn"
-                runs the job without it, and "wait" leaves the job for a worker that accepts it.
-                Defaults to the client's `unknown_args`.
+            unknown_args: What to do if a job has an argument that the task doesn't accept. "wait"
+                leaves the job for a worker that accepts it, and "warn" runs the job without it.
+                Defaults to the client's `unknown_args`, which is "wait".
             keep: How long to keep completed jobs and their results, in seconds or as a timedelta.
                 It can extend the default retention, but not shorten it.
 
