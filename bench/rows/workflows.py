@@ -35,6 +35,12 @@ LINES = (
         at_most(1.2, of="none"),
     ),
     _line("others", "drain of plain jobs, 100,000 sleeping workflows", at_least(0.97, of="none")),
+    _line(
+        "limit",
+        "CPU time of worker and server for a gather of 5,000 children with a limit of 50",
+        at_most(2, of="no limit"),
+        row="workflow-limit",
+    ),
     *(
         _line(key, what, at_most(12, of="1,000"), row="workflow-growth")
         for key, what in (
@@ -59,7 +65,23 @@ def measure_workflow_growth(testbed: Testbed) -> dict[str, Figure]:
     return {f"workflows-{command}": _tenfold(testbed, command) for command in ("branches", "loop")}
 
 
+def measure_workflow_limit(testbed: Testbed) -> dict[str, Figure]:
+    """Compare the CPU time of a gather with a limit and without one."""
+    own = partial(_cpu_s, testbed, count=1, batch=testbed.scaled(5_000, 100))
+    seen = in_turns(testbed.rounds, {name: partial(own, name) for name in ("window", "fan_out")})
+    return {"workflows-limit": Figure(median(seen["window"]), "s", median(seen["fan_out"]))}
+
+
 def _seconds(testbed: Testbed, system: System, command: str, **request: Any) -> float:
+    return _timed(testbed, system, command, **request)[0]
+
+
+def _cpu_s(testbed: Testbed, command: str, **request: Any) -> float:
+    return _timed(testbed, AWA, command, **request)[1]
+
+
+def _timed(testbed: Testbed, system: System, command: str, **request: Any) -> tuple[float, float]:
+    """Return the elapsed seconds, and the CPU seconds of the worker and the server together."""
     with testbed.fresh(system) as url:
         before_s = testbed.server_cpu_s(url)
         seen = run(system, command, url, **request)
@@ -68,7 +90,7 @@ def _seconds(testbed: Testbed, system: System, command: str, **request: Any) -> 
         f"{system.name} {command} {request}: {seen['seconds']:.3f} s, with"
         f" {seen['cpu_seconds']:.2f} s of CPU in the worker and {server_s:.2f} s in the server"
     )
-    return float(seen["seconds"])
+    return float(seen["seconds"]), seen["cpu_seconds"] + server_s
 
 
 def _alone(testbed: Testbed) -> dict[str, Figure]:

@@ -13,6 +13,7 @@ import awa
 
 MAX_WORKERS = 2_000
 CONTINUE_AFTER_STEPS = 100
+WINDOW_CALLS = 50
 WARM_UP_S = 0.5
 SLEEP_S = 7 * 86_400
 
@@ -50,6 +51,12 @@ def _client(
         counter.record()
 
     @workflow
+    async def window(steps: int) -> None:
+        calls = (child.run(n) for n in range(steps))
+        assert await awa.gather(calls, limit=WINDOW_CALLS) == list(range(steps))
+        counter.record()
+
+    @workflow
     async def branches(steps: int) -> None:
         assert await awa.gather(_branch(child, n) for n in range(steps)) == list(range(steps))
         counter.record()
@@ -67,7 +74,7 @@ def _client(
         counter.record()
         await awa.sleep(SLEEP_S)
 
-    tasks = (plain, child_steps, fan_out, branches, loop, sleepers)
+    tasks = (plain, child_steps, fan_out, window, branches, loop, sleepers)
     return client, {task.kind: task for task in tasks}
 
 
@@ -95,5 +102,5 @@ async def _run(kind: str, request: protocol.Request) -> dict[str, Any]:
 
 COMMANDS: dict[str, Callable[[protocol.Request], Awaitable[dict[str, Any]]]] = {
     kind: partial(_run, kind)
-    for kind in ("plain", "child_steps", "fan_out", "branches", "loop", "sleepers")
+    for kind in ("plain", "child_steps", "fan_out", "window", "branches", "loop", "sleepers")
 }

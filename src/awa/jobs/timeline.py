@@ -301,6 +301,8 @@ def _suspicion(error: object) -> str:
 def _planned(job: Row) -> Iterator[Event]:
     suspicion = _suspicion(job["errors"][-1] if job["errors"] else None)
     if job["state"] == "scheduled":
+        if workflows.awaits_turn(job):
+            return
         is_woken = job["metadata"].get(workflows.AWAITS_KEY)
         text = "Will check again at the latest" if is_woken else f"Will be ready{suspicion}"
         yield _event(job["run_at"], "due", text, future=True)

@@ -15,7 +15,15 @@ from awa.core.errors import text_of
 from awa.core.outcome import DELAY_MAX_S, Cancel, Snooze
 from awa.core.tasks.prepare import NewJob
 from awa.core.tasks.task import Tasks
-from awa.workflows.journal import ON_CANCEL, OUTCOME, Entry, Journal, Signal, read_job
+from awa.workflows.journal import (
+    ON_CANCEL,
+    OUTCOME,
+    Entry,
+    Journal,
+    Signal,
+    children_in_order,
+    read_job,
+)
 from awa.workflows.running.continuation import ResultClasses
 from awa.workflows.running.store import Owner, RunnableStep
 from awa.workflows.values.exact import has_classes
@@ -70,9 +78,11 @@ class MemoryStore:
     async def record(self, owner: Owner, entries: Sequence[Entry]) -> None:
         """Add entries, and end their children."""
         journal = self._journal
+        steps = []
         for entry in entries:
             step_id = next(self._ids)
             ids = [next(self._ids) for _ in entry.jobs]
+            steps.append((step_id, iter(ids)))
             children = f"{{[{ids[0]},{ids[-1] + 1})}}" if ids else None
             value = entry.value.decode() if isinstance(entry.value, bytes) else entry.value
             journal.add(replace(entry, id=step_id, jobs=(), children=children, value=value))
@@ -81,9 +91,10 @@ class MemoryStore:
                 for signal in journal.signals
                 if signal.id != entry.signal_id or entry.type == "rejected"
             ]
-            for job_id, job in zip(ids, entry.jobs, strict=True):
-                self.started.append(job)
-                self._end(step_id, job_id, job, await self._outcome_of(entry, job))
+        for index, job in children_in_order(entries):
+            step_id, job_ids = steps[index]
+            self.started.append(job)
+            self._end(step_id, next(job_ids), job, await self._outcome_of(entries[index], job))
 
     async def remove(self, owner: Owner, key: str) -> None:
         """Remove an entry."""

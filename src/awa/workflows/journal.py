@@ -7,6 +7,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
+from itertools import repeat
 from typing import Any, Final, NamedTuple, TypedDict
 
 import orjson
@@ -31,6 +32,14 @@ _NUMBER: Final = re.compile(r"\d+")
 _ROUND: Final = re.compile(r"#\d+!")
 
 
+class Window(NamedTuple):
+    """The part that an entry has in a `gather` with a limit; see `sql/windows.sql`."""
+
+    key: str  # of the gather's first call
+    places: int
+    ranks: list[int]  # the position of each of the entry's children among the calls
+
+
 @dataclass(slots=True)
 class Entry:
     """A row of `awa.workflow_steps`, whose migration describes the types."""
@@ -53,6 +62,7 @@ class Entry:
     is_kept: bool = False  # it may have been recorded, or its step has run
     signal_id: int | None = None  # of a new entry
     jobs: Sequence[NewJob] = ()  # the children of a new entry
+    window: Window | None = None  # of a new entry
     branch: str = ""  # of a new entry; see `Branch.position`
 
     def noted(self, name: str) -> Any:
@@ -86,6 +96,21 @@ class Entry:
             return [int(self.children[2 : self.children.index(",")])]
         bounds = map(int, _NUMBER.findall(self.children or ""))
         return [job_id for first in bounds for job_id in range(first, next(bounds))]
+
+
+def children_in_order(entries: Sequence[Entry]) -> list[tuple[int, NewJob]]:
+    """Return each new child with the index of its entry. Those of a window are in call order."""
+    children: list[tuple[int, NewJob]] = []
+    windows: dict[str, list[tuple[int, int, NewJob]]] = {}
+    for index, entry in enumerate(entries):
+        if entry.window is None:
+            children += [(index, job) for job in entry.jobs]
+        else:
+            ranked = zip(entry.window.ranks, repeat(index), entry.jobs, strict=False)
+            windows.setdefault(entry.window.key, []).extend(ranked)
+    for window in windows.values():
+        children += [(index, job) for _, index, job in sorted(window)]
+    return children
 
 
 def as_notes(**notes: object) -> str | None:

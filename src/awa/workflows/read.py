@@ -337,9 +337,24 @@ def _by_branch(steps: list[Step]) -> list[Step]:
 
 
 async def waits(conn: Connection, job_ids: Sequence[int]) -> dict[int, Wait]:
-    """Return what each waiting workflow among these jobs is waiting for."""
-    rows = await run.rows(conn, "workflows/waits", {"ids": int8_array(list(job_ids))})
-    return {row["job_id"]: _wait(row) for row in rows}
+    """Return what these jobs wait for, if they are workflows or beyond the limit of a gather."""
+    params = {"ids": int8_array(list(job_ids))}
+    found = {row["job_id"]: _wait(row) for row in await run.rows(conn, "workflows/waits", params)}
+    for row in await run.rows(conn, "workflows/window_waits", params):
+        limit = f"workflow {row['workflow_id']} runs {quantity(row['places'], 'call')} at a time"
+        found[row["job_id"]] = {
+            "description": f"Waiting for its turn: {limit}",
+            "children": 0,
+            "open_children": 0,
+            "signals": [],
+            "until": None,
+        }
+    return found
+
+
+def awaits_turn(job: Mapping[str, Any]) -> bool:
+    """Return whether a job is beyond the limit of its gather, so that it has no due time."""
+    return job["state"] == "scheduled" and job["run_at"].year >= 9000 and bool(parent_of(job))
 
 
 def _wait(row: Row) -> Wait:

@@ -77,6 +77,15 @@ SELECT d.job_id, d.metadata #> '{_awa_awaits,signals}' AS signals,
    AND jsonb_typeof(d.metadata -> '_awa_awaits') = 'object'
 
 
+-- name: window_waits
+-- Returns the workflow and the limit of each of these jobs that waits for a place in a window.
+-- index: deferred_jobs primary key; the indexes of awa.window_of
+-- params: ids
+SELECT d.job_id, w.workflow_id, w.places
+  FROM awa.deferred_jobs d, awa.window_of(d.job_id, d.parent_step) w
+ WHERE d.job_id = ANY (%(ids)b::bigint[]) AND awa.is_behind_window(d.run_at)
+
+
 -- name: unreceived
 -- Returns the oldest signals that a workflow hasn't received.
 -- bound: as awa.kept_signals

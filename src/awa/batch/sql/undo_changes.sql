@@ -114,6 +114,9 @@ RETURNS boolean
 LANGUAGE sql STABLE
     RETURN (p_replaced_at > p_at OR p_max_attempts <> (p_before ->> 'instead_of')::int
             OR p_run_at <> (p_before ->> 'instead_of_run_at')::timestamptz
+               -- Unless the job has only got its turn: see workflows/sql/windows.sql.
+               AND NOT ((p_before ->> 'instead_of_run_at')::timestamptz >= '9000-01-01Z'
+                        AND p_run_at <= now())
             -- The operation made the job due at once, and it has got a newer time since.
             OR p_before ? 'run_at' AND NOT p_before ? 'instead_of_run_at' AND p_run_at > p_at)
            IS TRUE;

@@ -18,7 +18,7 @@ from awa.core.telemetry import tracing
 from awa.workflows.calls.child_results import result_reader_of, value_of
 from awa.workflows.definition import CHILDREN_MAX_JOBS, COMPENSATES_KEY, PARENT_KEY
 from awa.workflows.errors import ChildFailed, ChildFailure
-from awa.workflows.journal import FIRST, OUTCOME, ChildError, Entry, as_notes
+from awa.workflows.journal import FIRST, OUTCOME, ChildError, Entry, Window, as_notes
 from awa.workflows.replay.protocols import Host
 from awa.workflows.replay.state import Replay, current_replay
 from awa.workflows.replay.unreached import (
@@ -222,9 +222,11 @@ def _has_completed(replay: Replay, call: Child[Any], first: int, entry: Entry) -
     return True
 
 
-async def run_children(replay: Replay, calls: Sequence[Child[Any]]) -> list[Any]:
+async def run_children(
+    replay: Replay, calls: Sequence[Child[Any]], limit: int | None = None
+) -> list[Any]:
     """Start the calls, and return the result or the ChildFailed of each when all have ended."""
-    _start(replay, calls)
+    _start(replay, [call for call in calls if call.place is None], limit)
     if not await replay.events.wait_for(_waits_of(replay, calls)):
         equal = replay.unreached.equal_to(calls[0].key)
         ids = equal.child_ids() if equal else []
@@ -239,9 +241,11 @@ async def run_children(replay: Replay, calls: Sequence[Child[Any]]) -> list[Any]
     return results
 
 
-def _start(replay: Replay, calls: Sequence[Child[Any]]) -> None:
-    """Add entries for the calls that have none: one for all consecutive calls of a task."""
-    for series in _consecutive([call for call in calls if call.place is None]):
+def _start(replay: Replay, calls: list[Child[Any]], limit: int | None) -> None:
+    """Add entries for new calls: one for all consecutive calls of a task."""
+    has_window = limit is not None and len(calls) > limit
+    ranks = {call: rank for rank, call in enumerate(dict.fromkeys(calls))} if has_window else {}
+    for series in _consecutive(calls, keeps_order=has_window):
         first = series[0]
         if len(series) > CHILDREN_MAX_JOBS:
             replay.refuse(
@@ -252,12 +256,14 @@ def _start(replay: Replay, calls: Sequence[Child[Any]]) -> None:
         result_reader_of(replay, first)  # fail early if the result can't be stored
         try:
             prepared = [call.job for call in series if call.job is not None]
-            jobs = as_children(replay, prepared, link=_link(replay))
+            jobs = as_children(replay, prepared, link=_link(replay), priority=replay.job.priority)
         except ValidationError as problem:
             remedy = "children inherit the tags and context of their workflow, so shorten them"
             replay.refuse(f"step {first.key} can't start: {problem.message}", remedy)
         entry = Entry(first.key, "children", child_count=len(series), jobs=jobs)
         entry.branch = replay.branch.position
+        if limit is not None and has_window:
+            entry.window = Window(calls[0].key, limit, [ranks[call] for call in series])
         if first.is_named:
             digests = _named_digests(replay, first, first.number, len(series))
             replay.unreached.refuse_displaced(replay, first.key, (first.name, *digests))
@@ -294,13 +300,13 @@ def _link(replay: Replay) -> dict[str, int]:
     return link
 
 
-def _consecutive(calls: list[Child[Any]]) -> Iterator[list[Child[Any]]]:
+def _consecutive(calls: list[Child[Any]], *, keeps_order: bool) -> Iterator[list[Child[Any]]]:
     by_name: dict[str, dict[int, Child[Any]]] = {}
     for call in calls:
         by_name.setdefault(call.name, {})[call.number] = call
     for numbered in by_name.values():
         series: list[Child[Any]] = []
-        for number in sorted(numbered):
+        for number in numbered if keeps_order else sorted(numbered):
             if series and number != series[-1].number + 1:
                 yield series
                 series = []
@@ -308,7 +314,9 @@ def _consecutive(calls: list[Child[Any]]) -> Iterator[list[Child[Any]]]:
         yield series
 
 
-def as_children(replay: Replay, jobs: list[NewJob], *, link: Mapping[str, int]) -> list[NewJob]:
+def as_children(
+    replay: Replay, jobs: list[NewJob], *, link: Mapping[str, int], **defaults: object
+) -> list[NewJob]:
     """Add what children inherit. Neighbours with equal options share one object."""
     tags = replay.job.tags
     children: list[NewJob] = []
@@ -321,7 +329,7 @@ def as_children(replay: Replay, jobs: list[NewJob], *, link: Mapping[str, int]) 
             metadata = with_scope(own, replay.job.metadata, whole_context=True)
             if metadata is not own:
                 metadata = check_metadata(metadata)
-            distinct.append(previous | {"metadata": {**metadata, **link}})
+            distinct.append(defaults | previous | {"metadata": {**metadata, **link}})
             if tags:
                 distinct[-1]["tags"] = check_tags([*tags, *previous.get("tags", ())])
         children.append(NewJob(job.args_json, distinct[-1]))

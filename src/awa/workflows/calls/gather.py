@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable
 from contextvars import copy_context
 from functools import partial
 from typing import Any, Literal, TypeVar, overload
@@ -14,7 +14,7 @@ from awa.core.context import CURRENT_REPLAY
 from awa.workflows.calls.children import CHUNK_CALLS, Child, run_children
 from awa.workflows.calls.waiting import Call, set_timeouts
 from awa.workflows.errors import ChildFailed
-from awa.workflows.journal import FIRST, Entry
+from awa.workflows.journal import FIRST, OUTCOME, Entry, as_notes
 from awa.workflows.replay.branches import Branch
 from awa.workflows.replay.state import SKIPPED, Replay, current_replay
 from awa.workflows.replay.unreached import name_of
@@ -27,19 +27,28 @@ D = TypeVar("D")
 
 @overload
 async def gather(
-    calls: Iterable[Awaitable[A]], /, *, return_exceptions: Literal[False] = False
+    calls: Iterable[Awaitable[A]],
+    /,
+    *,
+    return_exceptions: Literal[False] = False,
+    limit: int | None = None,
 ) -> list[A]: ...
 @overload
 async def gather(
-    calls: Iterable[Awaitable[A]], /, *, return_exceptions: bool
+    calls: Iterable[Awaitable[A]], /, *, return_exceptions: bool, limit: int | None = None
 ) -> list[A | Exception]: ...
 @overload
 async def gather(
-    a: Awaitable[A], b: Awaitable[B], /, *, return_exceptions: Literal[False] = False
+    a: Awaitable[A],
+    b: Awaitable[B],
+    /,
+    *,
+    return_exceptions: Literal[False] = False,
+    limit: int | None = None,
 ) -> tuple[A, B]: ...
 @overload
 async def gather(
-    a: Awaitable[A], b: Awaitable[B], /, *, return_exceptions: bool
+    a: Awaitable[A], b: Awaitable[B], /, *, return_exceptions: bool, limit: int | None = None
 ) -> tuple[A | Exception, B | Exception]: ...
 @overload
 async def gather(
@@ -49,6 +58,7 @@ async def gather(
     /,
     *,
     return_exceptions: Literal[False] = False,
+    limit: int | None = None,
 ) -> tuple[A, B, C]: ...
 @overload
 async def gather(
@@ -59,21 +69,30 @@ async def gather(
     /,
     *,
     return_exceptions: Literal[False] = False,
+    limit: int | None = None,
 ) -> tuple[A, B, C, D]: ...
 @overload
 async def gather(
-    *calls: Awaitable[A], return_exceptions: Literal[False] = False
+    *calls: Awaitable[A], return_exceptions: Literal[False] = False, limit: int | None = None
 ) -> tuple[A, ...]: ...
 @overload
-async def gather(*calls: Awaitable[A], return_exceptions: bool) -> tuple[A | Exception, ...]: ...
-def gather(*calls: Any, return_exceptions: bool = False) -> Any:
+async def gather(
+    *calls: Awaitable[A], return_exceptions: bool, limit: int | None = None
+) -> tuple[A | Exception, ...]: ...
+def gather(*calls: Any, return_exceptions: bool = False, limit: int | None = None) -> Any:
     """Run several calls concurrently in a workflow, and wait until all have ended.
+
+    Meanwhile, the workflow's `job.progress` has the `percent` of ended calls and the counts
+    `total`, `completed` and `failed`, unless the workflow reports its own progress.
 
     Args:
         *calls: Workflow calls such as `task.run(…)`, or coroutines that make such calls. Pass them
             as separate arguments, or as one iterable.
         return_exceptions: Whether to return exceptions in place of results, instead of raising
             them.
+        limit: The most calls that are under way at once. They start in their order, and each counts
+            until it has ended, also while it waits or is retried. A gather that has begun keeps its
+            limit after a deploy.
 
     Returns:
         An awaitable for the results in order: a tuple for separate arguments, or a list for an
@@ -96,7 +115,9 @@ def gather(*calls: Any, return_exceptions: bool = False) -> Any:
         >>> await client.result(job)
         [2, 4, 6]
     """
-    return _call("gather", calls, partial(_gather, return_exceptions=return_exceptions))
+    return _call(
+        "gather", calls, partial(_gather, return_exceptions=return_exceptions, limit=limit)
+    )
 
 
 @overload
@@ -169,14 +190,20 @@ async def _with_items(
 
 
 async def _gather(
-    replay: Replay, key: str, items: list[Any], *, return_exceptions: bool
+    replay: Replay, key: str, items: list[Any], *, return_exceptions: bool, limit: int | None
 ) -> list[Any]:
-    children = [item for item in items if type(item) is Child]
-    if len(children) == len(items):
-        results = await run_children(replay, children)
-        errors: list[Any] = [result for result in results if type(result) is ChildFailed]
-    else:
-        results, errors = await _with_branches(replay, key, items, children)
+    if limit is not None and (type(limit) is not int or limit < 1):
+        replay.refuse(f"step {key} has limit={limit!r}", "pass a whole number above 0, or None")
+    waiter = replay.branch
+    try:
+        if all(type(item) is Child for item in items):
+            waiter.count_gather = partial(_counts, items, ())
+            results = await run_children(replay, items, limit)
+            errors: list[Any] = [result for result in results if type(result) is ChildFailed]
+        else:
+            results, errors = await _with_branches(replay, key, items, limit)
+    finally:
+        waiter.count_gather = None
     if errors and not return_exceptions:
         if replay.is_dry_run and any(result is SKIPPED for result in results):
             replay.stop(None)  # the error would have these results
@@ -196,7 +223,7 @@ def _error_of(errors: list[Any], results: list[Any]) -> Any:
 
 
 async def _with_branches(
-    replay: Replay, key: str, items: list[Any], children: list[Child[Any]]
+    replay: Replay, key: str, items: list[Any], limit: int | None
 ) -> tuple[list[Any], list[Any]]:
     """Return the result or the exception of each item, and the exceptions."""
     others: dict[int, Branch] = {}
@@ -205,9 +232,19 @@ async def _with_branches(
             others[n] = _branch(replay, item)
             if len(others) % CHUNK_CALLS == 0:
                 await asyncio.sleep(0)
+    if (limit := _limit_of(replay, items, others, limit)) is not None:
+        # Each child takes its turn like a branch.
+        others = {n: others.get(n) or _branch(replay, item) for n, item in enumerate(items)}
+    children = [item for n, item in enumerate(items) if n not in others]
     fan_out = _new_branch(replay, replay.branch.path, run_children(replay, children))
     branches = [fan_out, *others.values()]
-    await replay.branches.run_group(key, branches, is_race=False)
+    replay.branch.count_gather = partial(_counts, children, others.values())
+    try:
+        await replay.branches.run_group(key, branches, is_race=False, limit=limit)
+    except asyncio.CancelledError:
+        if limit is not None:
+            replay.note_failure([])  # the calls that haven't had their turn lack no `await`
+        raise
     replay.branch.unhandled += [entry for branch in branches for entry in branch.unhandled]
     for branch in branches:
         if branch.error is not None and not isinstance(branch.error, Exception):
@@ -218,6 +255,47 @@ async def _with_branches(
     return [
         next(of_children) if n not in others else _outcome(others[n]) for n in range(len(items))
     ], errors
+
+
+def _limit_of(
+    replay: Replay, items: list[Any], branches: dict[int, Branch], limit: int | None
+) -> int | None:
+    """Return the limit with which a gather of branches has begun, and record that of a new one.
+
+    With another limit, a replay would run the code of the branches in another order.
+    """
+
+    def name(index: int) -> str:
+        return items[index].key if isinstance(items[index], Call | Child) else branches[index].path
+
+    entries = replay.journal.entries
+    key = f"{name(0)}#limit{OUTCOME}"
+    if key in entries:
+        recorded: int = entries[key].noted("limit")
+        return recorded
+    if limit is None or limit >= len(items):
+        return None
+    names = tuple(map(name, range(len(items))))
+    paths = tuple(name for name in names if name.endswith("/"))
+    if (
+        any(item.place for item in items if type(item) is Child)
+        or any(name in entries or name + OUTCOME in entries for name in names)
+        or any(recorded.startswith(paths) for recorded in replay.unreached.entries)
+    ):
+        return None
+    replay.add(Entry(key, "handled", value="[]", notes=as_notes(limit=limit)))
+    return limit
+
+
+def _counts(children: Iterable[Child[Any]], branches: Collection[Branch]) -> dict[str, Any]:
+    """Return what the progress of a gather is computed from; see `sql/gather_progress.sql`."""
+    ended = [branch.error is None for branch in branches if branch.has_ended]
+    return {
+        "steps": list(dict.fromkeys(child.place[1].key for child in children if child.place)),
+        "total": len(branches),
+        "completed": ended.count(True),
+        "failed": ended.count(False),
+    }
 
 
 def _outcome(branch: Branch) -> Any:

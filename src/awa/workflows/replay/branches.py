@@ -45,6 +45,7 @@ class Branch:
     parked_at: str | None = None  # the key of what it waits for
     awaited: Any = None  # a group, a future or waits
     open_waits: int = 0
+    count_gather: Callable[[], dict[str, Any]] | None = None  # while it waits for a `gather`
     throw: BaseException | None = None  # at its next turn
     signal: str | None = None  # the name of the last received signal, until the next `receive`
     has_begun: bool = False
@@ -82,6 +83,7 @@ class Group:
     open_branches: int = 0
     waits: bool = True  # for the threads and handlers of its losers
     winner: Branch | None = None
+    queued: deque[Branch] = field(default_factory=deque)  # beyond its limit
 
 
 @coroutine
@@ -142,16 +144,26 @@ class Branches:
         self.ready.append(branch)
 
     async def run_group(
-        self, key: str, branches: list[Branch], *, is_race: bool, waits: bool = True
+        self,
+        key: str,
+        branches: list[Branch],
+        *,
+        is_race: bool,
+        waits: bool = True,
+        limit: int | None = None,
     ) -> Group:
-        """Run new branches before all others, and return when they have ended."""
+        """Run new branches before all others, and return when they have ended. With a limit, each
+        further branch begins when one ends.
+        """
         group = Group(self.current, is_race, branches, len(branches), waits)
         position = self.current.position + key.rpartition("/")[2]
         for index, branch in enumerate(branches):
             branch.group = group
             self.open[branch] = None
             branch.position = f"{position}/{index}/"
-        self.ready.extendleft(reversed(branches))
+        first = branches[:limit]
+        group.queued.extend(branches[len(first) :])
+        self.ready.extendleft(reversed(first))
         await self.park(key, group)
         return group
 
@@ -255,6 +267,8 @@ class Branches:
         if isinstance(error, KeyboardInterrupt | SystemExit):
             raise error
         group.open_branches -= 1
+        if group.queued:
+            self.ready.append(group.queued.popleft())
         if not group.open_branches:
             group.parent.parked_at = group.parent.awaited = None
             self.ready.appendleft(group.parent)

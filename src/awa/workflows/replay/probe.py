@@ -10,7 +10,7 @@ from typing import Final
 
 from awa.workflows.errors import Continuing, Stopped, WorkflowChanged
 from awa.workflows.journal import MARKERS
-from awa.workflows.replay.branches import waits_in_line
+from awa.workflows.replay.branches import Branch, waits_in_line
 from awa.workflows.replay.state import Replay
 from awa.workflows.replay.unreached import Unreached, name_of
 
@@ -95,8 +95,17 @@ def evident_error(replay: Replay) -> WorkflowChanged | None:
         *replay.events.held_paths(),
     )
     replaced = {key for key in unreached.replaced() if not key.startswith(waiting)}
-    keys = unreached.suspects()
+    queued = tuple(branch.path for branch in branches if _is_queued(branch))
+    keys = [key for key in unreached.suspects() if not key.startswith(queued)]
     return unreached.error([key for key in keys if key in replaced or not replay.names_call(key)])
+
+
+def _is_queued(branch: Branch) -> bool:
+    """Return whether a coroutine is beyond the limit of its gather."""
+    group = branch.group
+    if group is None or not group.queued:
+        return False
+    return not branch.has_begun and branch.path != group.parent.path
 
 
 async def _run_ahead(replay: Replay) -> None:

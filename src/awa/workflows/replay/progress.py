@@ -10,6 +10,11 @@ from awa.core.job import Job
 from awa.workflows.replay.logs import is_replaying, is_unwinding
 
 
+def is_of_gather(progress: Mapping[str, Any] | None) -> bool:
+    """Return whether Awa has stored this progress; see `sql/gather_progress.sql`."""
+    return progress is not None and "total" in progress
+
+
 class Progress:
     """Filters the reports of a workflow's body. Steps report directly."""
 
@@ -22,7 +27,7 @@ class Progress:
     @cached_property
     def _initial(self) -> Mapping[str, Any] | None:
         """The job's progress before the first report of this replay."""
-        return self._job.progress
+        return None if is_of_gather(self._job.progress) else self._job.progress
 
     def admits(self, report: dict[str, Any]) -> bool:
         """Return whether a report becomes the job's progress now."""

@@ -124,6 +124,7 @@ class Replay:
         self.has_added = self.has_on_cancel = self.has_enqueued = self.has_losers = False
         self.awaited_steps: dict[str, None] = {}
         self.awaited_signals: dict[str, None] = {}
+        self.awaited_gather: dict[str, Any] | None = None  # the counts of the outermost one
         self.wake_at_s: float | None = None
         self.replay_at_s = inf  # without a timer
         self.is_dry_run = False  # see `probe`

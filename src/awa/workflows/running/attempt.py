@@ -29,6 +29,7 @@ from awa.workflows.hidden import named_values
 from awa.workflows.journal import OUTCOME, RUNS_STEPS, Entry, Journal, Signal
 from awa.workflows.replay.cancelled_children import LONG_WAIT_S, warn_of_long_wait
 from awa.workflows.replay.originals import Originals, originals_of
+from awa.workflows.replay.progress import is_of_gather
 from awa.workflows.replay.state import Replay
 from awa.workflows.running.ancestor_keys import workflow_mark
 from awa.workflows.running.continuation import Continued
@@ -348,6 +349,10 @@ class _Attempt:
             awaits["lost"] = list(replay.lost)
         if replay.is_racing:
             awaits["race"] = True
+        if replay.awaited_gather is not None:
+            awaits["gather"] = replay.awaited_gather
+        elif is_of_gather(self._job.progress):
+            self._note({"_awa_progress": None})
         self._note({AWAITS_KEY: awaits})
         until_s = max(min(until_s, replay.replay_at_s), replay.listening.held_until_s)
         return Snooze(min(max(until_s - now_s, 0.0), DELAY_MAX_S))

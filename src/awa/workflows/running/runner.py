@@ -78,6 +78,9 @@ def _conclude(replay: Replay, root: Branch) -> None:
     if not root.has_ended:
         replay.outcome = "waiting"
         replay.is_racing = isinstance(root.awaited, Group) and root.awaited.is_race
+        gathers = (branch.count_gather for branch in replay.branches.open)
+        if (count_gather := next(filter(None, gathers), None)) is not None:
+            replay.awaited_gather = count_gather()
         for wait in replay.events.parked:
             wait.note_awaited(replay)
         if (deadline := replay.events.deadlines.first()) is not None:

@@ -31,7 +31,7 @@ from awa.core.errors import AwaError, Conflict
 from awa.core.options import Options
 from awa.core.support.waiting import Backoff
 from awa.core.tasks.prepare import NewJob
-from awa.workflows.journal import Entry, Journal, Signal, load_journals
+from awa.workflows.journal import Entry, Journal, Signal, children_in_order, load_journals
 from awa.workflows.running.ancestor_keys import refuse_ancestor_keys
 
 Q = TypeVar("Q")
@@ -305,10 +305,9 @@ async def _with_children(conn: Connection, entries: Sequence[Entry]) -> list[Ent
     """Insert children in parts, ahead of their entries. Returns the entries with their ids."""
     ids = await run.value(conn, "workflows/new_step_ids", {"count": len(entries)})
     ranges: dict[int, list[str]] = {step: [] for step in ids}
-    children = [(step, job) for step, entry in zip(ids, entries, strict=True) for job in entry.jobs]
-    for chunk in chunks(children, lambda child: len(child[1].args_json)):
-        params = _children([job for _, job in chunk])
-        params["steps"] = int8_array([step for step, _ in chunk])
+    for chunk in chunks(children_in_order(entries), lambda child: len(child[1].args_json)):
+        params = _children([(entries[index], job) for index, job in chunk])
+        params["steps"] = int8_array([ids[index] for index, _ in chunk])
         for step, added in (await run.value(conn, "workflows/add_children", params)).items():
             ranges[int(step)].append(added.strip("{}"))
     return [
@@ -319,15 +318,17 @@ async def _with_children(conn: Connection, entries: Sequence[Entry]) -> list[Ent
     ]
 
 
-def _children(jobs: Sequence[NewJob]) -> dict[str, Any]:
+def _children(children: Sequence[tuple[Entry, NewJob]]) -> dict[str, Any]:
     options: list[Options] = []
     numbers = []
-    for job in jobs:
-        if not options or (job.options is not options[-1] and job.options != options[-1]):
-            options.append(job.options)
+    previous = None
+    for entry, job in children:
+        if (current := (job.options, entry.window is not None)) != previous:
+            previous = current
+            options.append(job.options | {"has_window": True} if entry.window else job.options)
         numbers.append(len(options))
     return {
-        "args": json_array([job.args_json for job in jobs]),
+        "args": json_array([job.args_json for _, job in children]),
         "options": json.dumps(options).decode(),
         "option_nos": int4_array(numbers),
     }
@@ -340,31 +341,23 @@ async def record_steps(
 
     `has_writes` means that the transaction also contains a step's writes, so its entry must be new.
     """
-    rows = []
+    rows: list[dict[str, Any]] = []
     values = []
-    jobs: list[NewJob] = []
+    children: list[tuple[Entry, NewJob]] = []
     entry_nos: list[int] = []
     for attempt, (_, entries) in enumerate(requests, 1):
+        if any(entry.jobs and entry.children is None for entry in entries):
+            for index, job in children_in_order(entries):
+                children.append((entries[index], job))
+                entry_nos.append(len(rows) + index + 1)
         for entry in entries:
-            row = {"attempt": attempt, "key": entry.key, "type": entry.type, "digest": entry.digest}
             value = None if entry.type == "signal" else entry.value  # the signal has it
             values.append(value.encode() if isinstance(value, str) else value or b"0")
+            row = _row(entry, attempt)
             if value is not None:
                 row["has_value"] = True
-            row["function"] = entry.function
-            if entry.classes or entry.compensates or entry.notes:
-                row |= {name: getattr(entry, name) for name in _RARE}
             if has_writes:
                 row["has_writes"] = True
-            if entry.branch:
-                row["branch"] = entry.branch
-            if entry.type != "step":
-                row |= {name: getattr(entry, name) for name in _OPTIONAL}
-            if entry.children is not None:
-                row |= {"id": entry.id, "children": entry.children}
-            elif entry.jobs:
-                jobs += entry.jobs
-                entry_nos += [len(values)] * len(entry.jobs)
             rows.append(row)
     owners = [owner for owner, _ in requests]
     params: dict[str, Any] = {
@@ -377,7 +370,7 @@ async def record_steps(
         "entries": json.dumps(rows).decode(),
         "values": json_array(values),
         "entry_nos": int4_array(entry_nos),
-        **_children(jobs),
+        **_children(children),
     }
     # A kept cursor is faster, but it also keeps the parameters in memory.
     if len(params["values"].payload) + len(params["args"].payload) <= SMALL_JOB_BYTES:
@@ -386,6 +379,23 @@ async def record_steps(
         ((lost, latest),) = await run.tuples(conn, "workflows/record", params, binary=True)
     signals = {int(job_id): signal_id for job_id, signal_id in latest.items()} if latest else {}
     return Recorded({owners[number - 1] for number in lost}, signals)
+
+
+def _row(entry: Entry, attempt: int) -> dict[str, Any]:
+    """Return an entry as `awa.record_steps` takes it, without its value."""
+    row = {"attempt": attempt, "key": entry.key, "type": entry.type, "digest": entry.digest}
+    row["function"] = entry.function
+    if entry.classes or entry.compensates or entry.notes:
+        row |= {name: getattr(entry, name) for name in _RARE}
+    if entry.branch:
+        row["branch"] = entry.branch
+    if entry.type != "step":
+        row |= {name: getattr(entry, name) for name in _OPTIONAL}
+    if entry.children is not None:
+        row |= {"id": entry.id, "children": entry.children}
+    if entry.window is not None:
+        row |= {"window_key": entry.window.key, "places": entry.window.places}
+    return row
 
 
 def _relies_on(owner: Owner, entries: Sequence[Entry]) -> dict[str, object]:

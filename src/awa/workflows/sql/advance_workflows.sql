@@ -8,7 +8,8 @@
 -- Reads the inboxes of workflows, and wakes those that can continue. Returns how many inboxes it
 -- has dealt with. It waits for no lock.
 -- moves: scheduled -> available
--- index: both of workflow_inbox; deferred_jobs primary key; the indexes of awa.can_continue
+-- index: both of workflow_inbox; deferred_jobs primary key; the indexes of awa.can_continue,
+--        awa.fill_windows and awa.report_gathers
 -- bound: the given workflows, or the workflows of the oldest p_limit unread rows
 -- params: the workflows of a worker that has ended attempts, or null for the leader; limit; the
 --         time (null: now)
@@ -54,12 +55,15 @@ BEGIN
          GROUP BY gone.workflow_id, gone.step_id HAVING sum(gone.delta) <> 0
     )
     SELECT array_agg(DISTINCT gone.workflow_id) INTO read_ids FROM gone;
+    PERFORM awa.fill_windows(ids);
     IF read_ids IS NULL THEN RETURN 0; END IF;
+    PERFORM awa.report_gathers(read_ids);
     -- A new statement, so that it sees the events of all rows that were deleted.
     -- The CASE saves the check for workflows in other states.
     due := ARRAY(SELECT deferred.job_id FROM awa.deferred_jobs deferred
                   WHERE deferred.job_id = ANY (read_ids)
                     AND CASE WHEN deferred.state = 'scheduled'
+                                  AND NOT awa.is_behind_window(deferred.run_at)
                         THEN awa.can_continue(deferred.job_id, deferred.metadata -> '_awa_awaits',
                                               now_) END);
     IF cardinality(due) > 0 THEN busy := awa.wake_workflows(due); END IF;
@@ -144,7 +148,7 @@ END $$;
 
 CREATE OR REPLACE TRIGGER report_waiting AFTER INSERT OR UPDATE OF state ON awa.deferred_jobs
     FOR EACH ROW WHEN (new.state = 'scheduled'
-                       AND new.metadata -> '_awa_awaits' ?| '{steps,signals}')
+                       AND new.metadata -> '_awa_awaits' ?| '{steps,signals,gather}')
     EXECUTE FUNCTION awa.report_waiting();
 
 CREATE OR REPLACE TRIGGER wake_leader AFTER INSERT ON awa.workflow_inbox

@@ -174,9 +174,9 @@ BEGIN
         DELETE FROM awa.workflow_chores chore
          WHERE chore.id = ANY (ARRAY(SELECT rest.id FROM rest WHERE isempty(rest.children)))
         RETURNING chore.workflow_id, chore.action
-    ), woken AS (  -- the failures that remain count from now on
+    ), woken AS (  -- the failures that remain count from now on, and windows fill again
         INSERT INTO awa.workflow_inbox (workflow_id)
-        SELECT ended.workflow_id FROM ended WHERE ended.action <> 'cancel'
+        SELECT ended.workflow_id FROM ended
         UNION
         SELECT step.workflow_id FROM ended
          CROSS JOIN LATERAL (SELECT finished.parent_step FROM awa.finished_jobs finished

@@ -2,13 +2,14 @@
 -- (see advance_workflows.sql), and keeps the result for replays.
 
 -- Counts children that this transaction completes. It locks neither their workflow nor a counter.
--- index: workflow_steps primary key
+-- index: the primary keys of workflow_steps and workflow_places
 -- bound: the given rows
 -- params: arrays of equal length: job, its parent_step
 -- An attempt ends once and a completed job stays completed, so no child is counted twice. The
 -- setting tells awa.store_results which jobs are children, so that other results need no lookup.
 CREATE OR REPLACE FUNCTION awa.count_children(p_ids bigint[], p_steps bigint[]) RETURNS void
-LANGUAGE plpgsql VOLATILE AS $$
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 BEGIN
     INSERT INTO awa.workflow_inbox (workflow_id, step_id, delta)
     SELECT entry.workflow_id, counted.step, -counted.jobs
@@ -16,6 +17,7 @@ BEGIN
      CROSS JOIN LATERAL (SELECT entry.workflow_id FROM awa.workflow_steps entry
                           WHERE entry.id = counted.step
                          OFFSET 0) entry;
+    DELETE FROM awa.workflow_places place WHERE place.job_id = ANY (p_ids);
     PERFORM set_config('awa.completed_children', (
         coalesce(nullif(current_setting('awa.completed_children', true), ''), '{}')::jsonb
         || jsonb_object(p_ids::text[], p_steps::text[]))::text, true);

@@ -29,6 +29,8 @@ BEGIN
     DELETE FROM awa.workflow_inbox inbox WHERE inbox.workflow_id = ANY (p_ids);
     DELETE FROM awa.cancelled_children cancelled WHERE cancelled.workflow_id = ANY (p_ids);
     DELETE FROM awa.revived_children revival WHERE revival.workflow_id = ANY (p_ids);
+    DELETE FROM awa.workflow_windows gather WHERE gather.workflow_id = ANY (p_ids);
+    DELETE FROM awa.workflow_places place WHERE place.workflow_id = ANY (p_ids);
     INSERT INTO awa.workflow_steps (workflow_id, key, type, value)
     SELECT unnest(p_ids), '#1!', 'handled', '[]';
     WITH changed AS (

@@ -3,7 +3,7 @@
 -- at once.
 
 -- Records a permanent failure for each child that is deleted without having completed.
--- index: workflow_steps primary key
+-- index: the primary keys of workflow_steps and workflow_places
 -- bound: the given rows
 -- params: arrays of equal length: job, its parent_step, its state, its last error
 CREATE OR REPLACE FUNCTION awa.forget_children(
@@ -26,6 +26,7 @@ BEGIN
     INSERT INTO awa.workflow_inbox (workflow_id, step_id, delta)
     SELECT kept.workflow_id, kept.step_id, -count(*) FROM kept
      GROUP BY kept.workflow_id, kept.step_id;
+    DELETE FROM awa.workflow_places place WHERE place.job_id = ANY (p_ids);
 END $$;
 
 -- Asks the leader to delete the journals of jobs that are being deleted. awa.find_orphans handles
@@ -38,6 +39,10 @@ DECLARE
 BEGIN
     IF workflows = '{}' THEN RETURN; END IF;
     INSERT INTO awa.workflow_chores (workflow_id, action) SELECT unnest(workflows), 'delete';
+    -- Without their window, children would wait for ever.
+    INSERT INTO awa.workflow_chores (workflow_id, step_id, action, children)
+    SELECT gather.workflow_id, gather.step_id, 'cancel', gather.children
+      FROM awa.workflow_windows gather WHERE gather.workflow_id = ANY (workflows);
 END $$;
 
 -- Updates the workflow records of ended jobs that are being deleted, both workflows and children.
@@ -64,7 +69,7 @@ DECLARE
 BEGIN
     FOREACH name IN ARRAY '{workflow_steps,workflow_values,workflow_signals,workflow_signal_keys,'
                           'workflow_signal_gates,workflow_inbox,cancelled_children,'
-                          'revived_children}'::text[] LOOP
+                          'revived_children,workflow_windows,workflow_places}'::text[] LOOP
         EXECUTE format('DELETE FROM awa.%1$I WHERE ctid = ANY (ARRAY(SELECT ctid FROM awa.%1$I '
                        'WHERE workflow_id = ANY ($1) LIMIT $2))', name) USING p_workflows, p_limit;
         GET DIAGNOSTICS deleted = ROW_COUNT;

@@ -102,6 +102,7 @@ DECLARE
     workflows constant bigint[] := awa.with_journal(p_ids);
 BEGIN
     IF workflows = '{}' THEN RETURN; END IF;
+    PERFORM awa.hasten_chores(workflows);
     INSERT INTO awa.workflow_chores (workflow_id, step_id, action, children, is_undoable)
     SELECT step.workflow_id, step.step_id, 'cancel', step.children, awa.is_undoable()
       FROM awa.open_steps(workflows) step;

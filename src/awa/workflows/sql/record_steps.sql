@@ -83,6 +83,7 @@ BEGIN
     IF p_entries @> '[{"type": "handled", "function": "awa.first"}]' THEN
         PERFORM awa.abandon_losers(step_ids);
     END IF;
+    IF p_entries @? '$[*].window_key' THEN PERFORM awa.open_windows(step_ids, p_entries); END IF;
     RETURN lost;
 END $$;
 
@@ -120,18 +121,27 @@ END $$;
 -- index: the indexes of awa.insert_jobs
 -- bound: the given rows; the caller splits it at 10,000 jobs
 -- params: the step (0: skip this child) and the arguments of each child; the distinct options, as
---         for awa.enqueue_many; the number of each child's options
+--         for awa.enqueue_many, with `has_window` for windows.sql; the number of each child's
+--         options
 -- The ids ascend in the given order, which lets a replay match each result to its call.
 CREATE OR REPLACE FUNCTION awa.add_children(
     p_steps bigint[], p_args json[], p_options jsonb, p_option_nos int[]) RETURNS jsonb
 LANGUAGE plpgsql VOLATILE SET default_toast_compression = pglz AS $$
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
-    options constant awa.job_options[]
+    options awa.job_options[]
         := ARRAY(SELECT jsonb_populate_recordset(awa.default_options(), p_options));
     ids bigint[];
 BEGIN
     PERFORM awa.check_jobs(options);
+    IF p_options @> '[{"has_window": true}]' THEN
+        options := ARRAY(
+            SELECT CASE WHEN p_options -> (no - 1) ? 'has_window'
+                        THEN jsonb_populate_record(options[no], jsonb_build_object(
+                            'run_at', awa.behind_window((options[no]).run_at)))
+                        ELSE options[no] END
+              FROM generate_subscripts(options, 1) no);
+    END IF;
     IF 0 = ANY (p_steps) THEN
         SELECT array_agg(child.step), array_agg(child.args), array_agg(child.no)
           INTO p_steps, p_args, p_option_nos

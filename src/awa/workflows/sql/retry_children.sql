@@ -148,6 +148,7 @@ END $$;
 
 -- Asks the leader to retry the children of retried workflows, starting at children_at (null: now).
 -- For a workflow whose cancellation was undone, the leader restores the children instead.
+-- The children of a workflow that waits for a place in a window wait with it.
 -- index: the indexes of awa.open_steps; both of finished_jobs for children
 -- bound: the given rows
 -- params: workflows that had ended; the changes that awa.revive_jobs has applied
@@ -164,9 +165,11 @@ BEGIN
         SELECT locked.id FROM awa.workflow_chores locked
          WHERE locked.workflow_id = ANY (revived) AND locked.action = 'compensate'
            FOR UPDATE SKIP LOCKED));
-    INSERT INTO awa.workflow_chores (workflow_id, step_id, children, action, run_at)
+    INSERT INTO awa.workflow_chores (workflow_id, step_id, children, action, run_at, due_at)
     SELECT step.workflow_id, step.step_id, step.children,
-           CASE WHEN change.is_retry THEN 'retry' ELSE 'restore' END, change.children_at
+           CASE WHEN change.is_retry THEN 'retry' ELSE 'restore' END, change.children_at,
+           CASE WHEN awa.window_delay_of(change.job_id, change.parent_step, change.run_at) IS NULL
+                THEN clock_timestamp() ELSE change.run_at END
       FROM awa.open_steps(revived) step JOIN unnest(p_changes) change
         ON change.job_id = step.workflow_id
      WHERE EXISTS (SELECT FROM awa.finished_jobs finished

@@ -23,6 +23,9 @@ BEGIN
            array_agg(j.job_id) FILTER (WHERE n.why IS NOT NULL) AS ids,
            array_agg(n.why) FILTER (WHERE n.why IS NOT NULL) AS whys INTO k
       FROM awa.locked_jobs(outside, p_lanes, p_seqs, p_slots) j
+     -- A child that waits for a place in its workflow's window goes on waiting for it.
+     CROSS JOIN LATERAL (SELECT CASE WHEN j.parent_step IS NOT NULL
+           THEN awa.window_delay_of(j.job_id, j.parent_step, j.run_at) END) w(delay)
      CROSS JOIN LATERAL (
            SELECT t.run_at,
                   CASE WHEN t.run_at <= now_ THEN 'available'
@@ -35,8 +38,10 @@ BEGIN
                             OR t.run_at <= now_ AND j.state = 'available' THEN 'noop' END AS why
              -- Clients can't read times after the year 9999.
              FROM (SELECT least('9999-12-29Z', coalesce(
-                       p_run_at, greatest(CASE j.source WHEN 'deferred' THEN j.run_at END, p_start)
-                                 + make_interval(secs => p_shift_s))
+                       CASE WHEN p_run_at IS NULL OR w.delay IS NULL THEN p_run_at
+                            ELSE awa.behind_window(p_run_at) END,
+                       greatest(CASE j.source WHEN 'deferred' THEN j.run_at END, p_start)
+                           + make_interval(secs => p_shift_s))
                        + awa.spread(p_spread_s, p_done + width_bucket(j.job_id, in_order) - 1,
                                     p_total)) AS run_at OFFSET 0) t OFFSET 0) n
      CROSS JOIN LATERAL awa.change_of(j, n.state, n.run_at) c;
