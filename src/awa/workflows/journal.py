@@ -28,6 +28,7 @@ PATCHED: Final = "awa.patched"
 RECEIVE: Final = "awa.receive"
 RUNS_STEPS: Final = "awa.step"  # see `attempt._announce_steps`
 MARKERS: Final = (FIRST, ON_CANCEL, PATCHED, RECEIVE)
+RENAMES_MAX_ROWS: Final = 200  # each load reads the latest ones
 _NUMBER: Final = re.compile(r"\d+")
 _ROUND: Final = re.compile(r"#\d+!")
 
@@ -144,6 +145,15 @@ class Signal(NamedTuple):
     was_skipped: bool = False
 
 
+class Rename(NamedTuple):
+    """An operator's rename of an argument of a kind or, without a path, of the kind itself."""
+
+    at_s: float
+    kind: str
+    path: str
+    new_name: str
+
+
 class ChildError(TypedDict, total=False):
     """The state and the last error of a child that hasn't completed."""
 
@@ -165,6 +175,7 @@ class Journal:
     failures: dict[int, dict[int, ChildError]] = field(default_factory=dict)  # by step, child
     signals: list[Signal] = field(default_factory=list)  # in the order in which they were sent
     size: int = 0  # of all values, including results that weren't read
+    renames: Sequence[Rename] = ()  # of all kinds, oldest first
     rounds: int = 0
     order: list[str] = field(default_factory=list)  # the events of all rounds
 
@@ -226,10 +237,12 @@ async def load_journals(
         "ids": int8_array(list(max_bytes)),
         "max_bytes": int8_array(list(max_bytes.values())),
         "now": now,
+        "max_renames": RENAMES_MAX_ROWS,
     }
     rounds: list[tuple[Journal, Entry]] = []
     rows = await run.frequent_tuples(conn, "awa.journal_rows", params)
-    for row in rows:
+    renames = sorted(Rename(row[5], row[9], row[3], row[6]) for row in rows if row[0] is None)
+    for row in (row for row in rows if row[0] is not None):
         # The columns are those of an entry. Other kinds of rows reuse them; see awa.journal_rows.
         workflow_id, kind, row_id, key, number, time_s, value, count, children = row[:9]
         journal = journals[workflow_id]
@@ -270,6 +283,7 @@ async def load_journals(
     for journal, entry in sorted(rounds, key=lambda pair: pair[1].id):
         journal.add(entry)
     for journal in journals.values():
+        journal.renames = renames
         journal.signals.sort()
         journal.forget_unawaited()
     return journals

@@ -30,6 +30,7 @@ from awa.workflows.replay.unreached import (
     repeat_error,
 )
 from awa.workflows.replay.wait import ENDED_S, Wait
+from awa.workflows.values.renames import linked_kinds, renamed_calls
 from awa.workflows.values.same_call import are_recorded
 from awa.workflows.values.storing import are_scalars, combined, digest_of
 
@@ -77,14 +78,16 @@ class Child(Generic[T_co]):
         self.key = f"{self.name}#{self.number}"
         self.job: NewJob | None = None
         self.place = replay.covering(self.name, self.number)
-        for alias in () if self.is_named else task.aliases:
+        for alias in () if self.is_named else _former_kinds(replay, task):
             self.place = self.place or replay.covering(path + alias, self.number)
         digests = replay.digests.setdefault(self.name, [])
         digests += [b""] * (self.number - len(digests))  # an inline step may have the same name
         try:
             digests[-1] = digest_of(values := arguments())
             if self.place and (
-                (self.place[1].child_count or 0) <= CHUNK_CALLS or not are_scalars(values.values())
+                (self.place[1].child_count or 0) <= CHUNK_CALLS
+                or replay.journal.renames
+                or not are_scalars(values.values())
             ):
                 replay.arguments[self.key] = values
             if self.place is None:  # now, because the arguments may change before the `await`
@@ -121,6 +124,17 @@ class Child(Generic[T_co]):
                 del result  # its traceback refers to this frame
         value: T_co = result
         return value
+
+
+def _former_kinds(replay: Replay, task: Task[Any]) -> Sequence[str]:
+    """Return a task's aliases, and the kinds that operators have renamed and the code has lost."""
+    if not replay.journal.renames:
+        return task.aliases
+    if task.kind not in replay.former_kinds:
+        linked = linked_kinds([task.kind, *task.aliases], replay.journal.renames)
+        lost = [kind for kind in linked - {*replay.workflow.removed} if not replay.tasks.get(kind)]
+        replay.former_kinds[task.kind] = [*task.aliases, *sorted({*lost} - {task.kind})]
+    return replay.former_kinds[task.kind]
 
 
 class _Children(Wait[Replay]):
@@ -278,7 +292,7 @@ def _start(replay: Replay, calls: list[Child[Any]], limit: int | None) -> None:
                 combined(call_digests),
                 *(combined([call_digest]) for call_digest in call_digests),
             }
-            names = (first.task.kind, *first.task.aliases)
+            names = (first.task.kind, *_former_kinds(replay, first.task))
             signatures = [(name, digest) for name in names for digest in candidates]
             for recorded in filter(None, map(replay.unreached.displaced.get, signatures)):
                 if not first.is_named:
@@ -372,7 +386,7 @@ def _waits_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[_Children]:
 
 
 def _check_call(replay: Replay, call: Child[Any], first: int, entry: Entry) -> None:
-    if entry.function not in (None, call.task.kind) and entry.function not in call.task.aliases:
+    if entry.function not in (None, call.task.kind, *_former_kinds(replay, call.task)):
         if call.is_named and entry.digest is None:
             replay.unreached.taken_over[entry.key] = "a named call of another task"
             return
@@ -387,7 +401,12 @@ def _check_call(replay: Replay, call: Child[Any], first: int, entry: Entry) -> N
         return
     digests = enumerate(replay.digests[call.name][first - 1 : first - 1 + count], first)
     calls = [replay.arguments.get(f"{call.name}#{number}", digest) for number, digest in digests]
-    if call.task.signature and are_recorded(calls, call.task.signature._defaults, entry.digest):
+    kinds = (call.task.kind, *_former_kinds(replay, call.task))
+    renames = [rename for rename in replay.journal.renames if rename.path and rename.kind in kinds]
+    if (signature := call.task.signature) and any(
+        are_recorded(spelled, signature._defaults, entry.digest)
+        for spelled in renamed_calls(calls, renames)
+    ):
         return
     if call.is_named:
         replay.unreached.displaced[name_of(entry.key), entry.digest] = entry.key

@@ -107,6 +107,7 @@ class Replay:
         self.digests: dict[str, list[bytes]] = {}  # of the calls of tasks, by path and name
         self.arguments: dict[str, Mapping[str, Any]] = {}  # of recorded ones; see `same_call`
         self.children: dict[str, Any] = {}  # the waits for the children of entries, by key
+        self.former_kinds: dict[str, list[str]] = {}  # by kind; see `renames`
         self.repeated: dict[Any, Any] = {}  # see `changed_arguments`
         self.shared: dict[int, object] | None = None  # see `lost_changes`
         self.is_handed_back = False  # its worker is stopping, and has refused a step

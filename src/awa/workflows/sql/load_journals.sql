@@ -11,12 +11,14 @@
 --   pending    signal `id`, named `key`, was sent at `time_s` and hasn't been received; `compensates`
 --              says whether it was skipped
 --   too_large  the results of children have `number` bytes, and are left out
+--   rename     for all workflows: the path `key` of the kind `function` was renamed to `value`
 -- For an entry, `number` is its digest and `time_s` its wake_at.
 -- index: the primary keys of workflow_values and workflow_signals; the indexes of awa.can_continue
 -- bound: the entries and signals of each workflow, and p_max_bytes of results
--- params: the workflows, the limit of each, the time (null: now)
+-- params: the workflows, the limit of each, the time (null: now), the most renames to add
 CREATE OR REPLACE FUNCTION awa.journal_rows(p_ids bigint[], p_max_bytes bigint[],
-                                            p_now timestamptz DEFAULT NULL)
+                                            p_now timestamptz DEFAULT NULL,
+                                            p_max_renames int DEFAULT 0)
 RETURNS TABLE (workflow_id bigint, type text, id bigint, key text, number bigint, time_s float8,
                value text, child_count int, children text, function text, classes text,
                compensates boolean, notes text)
@@ -76,5 +78,9 @@ BEGIN
         UNION ALL
         SELECT 'pending', signal.id, signal.name, NULL, date_part('epoch', signal.sent_at),
                signal.payload::text, NULL, NULL, NULL, signal.classes, signal.was_skipped, NULL
-          FROM awa.kept_signals(workflow.id) signal) journal;
+          FROM awa.kept_signals(workflow.id) signal) journal
+    UNION ALL
+    (SELECT NULL, 'rename', NULL, renamed.path, NULL, date_part('epoch', renamed.renamed_at),
+            renamed.new_name, NULL, NULL, renamed.kind, NULL, NULL, NULL
+       FROM awa.task_renames renamed ORDER BY renamed.renamed_at DESC LIMIT p_max_renames);
 END $$;
