@@ -106,7 +106,7 @@ async def test_workflow_replays_calls_that_were_recorded_without_the_context(sho
 
     job = await for_acme(booking)
     with monkeypatch.context() as older:
-        older.setattr(awa.Job, "context", {})
+        older.setattr("awa.workflows.calls.children.with_scope", lambda own, *_, **__: own)
         await drain(shop.client, "default")
     await shop.result(job)
     assert await contexts(shop, "pay") == [{}, ACME]
