@@ -67,7 +67,8 @@ class JobOptions(TypedDict, total=False):
         priority: From 1 (runs first) to 4 (runs last). Defaults to 2.
         run_at: The earliest time to run the job, as a timezone-aware datetime. Defaults to now.
         expires: When to cancel the job instead of starting it: seconds or a timedelta after it was
-            enqueued, or a timezone-aware datetime. By default, jobs don't expire.
+            enqueued, or a timezone-aware datetime. By default, jobs don't expire. A job that would
+            expire before its `run_at` is refused.
         timeout: How long each attempt may run, in seconds or as a timedelta. Defaults to the task's
             `timeout`, or to the client's `task_timeout`.
         max_attempts: How many times to try the job, including the first attempt. From 1 to 1,000,
@@ -147,6 +148,8 @@ class JobOptions(TypedDict, total=False):
 class UniqueOpts(TypedDict, total=False):
     """The value of `unique_opts`: which jobs count as duplicates, and what happens to them.
 
+    Only jobs of one scope count as duplicates: see `awa.before_enqueue`.
+
     Attributes:
         by_args: Which arguments to compare between jobs of the same kind: True for all (the
             default), False for none, or a list of names.
@@ -158,7 +161,8 @@ class UniqueOpts(TypedDict, total=False):
         states: An alias of `by_states`.
         key: A string of up to 500 characters to compare instead of the kind and arguments.
         on_conflict: "reject" (the default) raises `UniqueConflict`, "ignore" returns the existing
-            job, and "replace" replaces the existing job if it is still waiting.
+            job, and "replace" replaces the existing job if it is still waiting. After either,
+            a waiting job doesn't start until the caller's transaction ends.
 
     Example:
         >>> @client.task(unique_opts={"by_args": ["order"], "on_conflict": "ignore"})

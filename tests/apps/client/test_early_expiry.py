@@ -2,6 +2,7 @@
 
 from datetime import UTC, datetime, timedelta
 
+import psycopg
 import pytest
 
 import awa
@@ -23,3 +24,10 @@ async def test_job_that_expires_before_it_is_due_is_refused(client, conn, expire
             await call()
     assert await client.list_jobs() == []
     assert (await task.options(expires=timedelta(days=3)).enqueue()).state == "scheduled"
+
+
+async def test_sql_refuses_it_too(conn):
+    call = "SELECT awa.enqueue('k', run_at => %s, metadata => '{\"_awa_expires\": 100000}')"
+    await conn.execute(call, [SOON])
+    with pytest.raises(psycopg.errors.InvalidParameterValue, match="before it is due"):
+        await conn.execute(call, [LATER])

@@ -4,6 +4,7 @@ import asyncio
 import json
 from contextvars import ContextVar
 
+import psycopg
 import pytest
 
 import awa
@@ -187,6 +188,11 @@ async def test_sql_names_the_scope_in_the_metadata(client, conn):
         metadata = json.dumps({"_awa_context": {"tenant": tenant}, "_awa_scope": ["tenant"]})
         call = "SELECT awa.unique_holder('work', '{\"n\": 1}', 'default', '{}', metadata => %s)"
         assert await world.fetch(call, metadata) == (holder,)
+    unscoped = json.dumps({"_awa_context": {"tenant": "acme"}})
+    with pytest.raises(psycopg.errors.InvalidParameterValue, match="_awa_scope"):
+        await conn.execute(
+            "SELECT awa.enqueue('k', unique_opts => '{}', metadata => %s)", [unscoped]
+        )
 
 
 @pytest.mark.parametrize("has_hook", [False, True])

@@ -51,7 +51,8 @@ def batched(*, size: int, seconds: float | timedelta) -> _Decorator:
     Decorate an async function that takes a list of values. Each handler then awaits it with a
     single value, and gets its own result. The function returns a list with a result or an exception
     for each value, in order, or None if it has no results. If it raises an exception, every waiting
-    handler gets that exception.
+    handler gets that exception. The function runs for no job, so what it enqueues inherits no
+    scope.
 
     Args:
         size: Call the function as soon as this many values are waiting.

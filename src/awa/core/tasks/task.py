@@ -118,7 +118,8 @@ class TaskOptions(_JobDefaults, Generic[A], total=False):
         aliases: Former kinds whose jobs this task also runs. Use it when you rename a task.
         queue: The default queue of the jobs. Defaults to "default".
         priority: The default priority, from 1 (runs first) to 4 (runs last). Defaults to 2.
-        tags: The default labels of the jobs, for searches and filters.
+        tags: The default labels of the jobs, for searches and filters. A template such as
+            "tenant:{tenant}" is filled from the arguments.
         max_attempts: How many times to try a job, including the first attempt. Defaults to the
             client's `max_attempts`, or 25.
         backoff: The delay before a retry. Pass seconds or a timedelta, a list of delays whose last

@@ -57,6 +57,23 @@ BEGIN
     IF o.unique_opts IS NOT NULL THEN PERFORM awa.check_unique_opts(o.unique_opts); END IF;
 END $$;
 
+-- Raises an error if a job would lose a call, or never run, like check_complete in
+-- core/tasks/prepare.py. It isn't part of awa.check_job, which also sees imports and late ticks.
+CREATE OR REPLACE FUNCTION awa.check_complete(o awa.job_options) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    IF isfinite(o.run_at) AND awa.is_expired(o.metadata, clock_timestamp(), o.run_at) THEN
+        RAISE EXCEPTION 'the job would expire before it is due at %, and never run', o.run_at
+            USING ERRCODE = '22023', HINT = '_awa_expires counts from the enqueue. Raise it.';
+    ELSIF o.unique_opts IS NOT NULL AND awa.scope_of(o.metadata) IS NULL
+          AND o.metadata @? '$._awa_context.* ? (@ != null)' THEN
+        RAISE EXCEPTION 'a unique job has a context, but no scope says whose work it is'
+            USING ERRCODE = '22023',
+            HINT = 'Add "_awa_scope": ["tenant"] to the metadata, with the keys that identify the '
+                'tenant, or "_awa_scope": [] if none does.';
+    END IF;
+END $$;
+
 CREATE OR REPLACE FUNCTION awa.check_job_tags(p_tags text[]) RETURNS void
 LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN

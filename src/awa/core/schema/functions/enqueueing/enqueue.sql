@@ -19,6 +19,7 @@ DECLARE
         concurrency_key, concurrency_limit);
     enqueued record;
 BEGIN
+    IF metadata IS NOT NULL THEN PERFORM awa.check_complete(options); END IF;
     IF unique_opts IS NULL AND concurrency_key IS NULL THEN
         RETURN (awa.enqueue_alike(ARRAY[args], options)).job_ids[1];
     END IF;

@@ -146,7 +146,7 @@ BEGIN
         FOR i IN SELECT u.ordinality FROM unnest(p_options) WITH ORDINALITY u
                   ORDER BY CASE WHEN u.unique_opts ? 'debounce' THEN u.unique_opts ->> 'key' END
                            COLLATE "C" NULLS FIRST,
-                           CASE WHEN u.unique_opts ? 'debounce'
+                           CASE WHEN u.unique_opts -> 'debounce' IS NOT NULL
                                 THEN nullif(awa.scope_of(u.metadata), '{}') END, u.ordinality LOOP
             SELECT * INTO added FROM awa.enqueue_one(p_args[i], p_options[i]);
             ords := ords || i;
