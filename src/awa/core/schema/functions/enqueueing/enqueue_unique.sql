@@ -30,11 +30,14 @@ BEGIN
     FOR round IN 1 .. 100 LOOP
         taken := awa.take_keys_of_set(batch.ids, batch.uniqueness_list, batch.keys, batch.states);
         EXIT WHEN NOT p_keeps_waiting OR (
-            SELECT awa.keep_waiting(array_agg(t.holder), array_agg(t.key))
-              FROM unnest(taken.keys, taken.holders) t(key, holder)
-             WHERE t.holder <> ALL (batch.ids) AND t.key IN (
-                   SELECT u.key FROM ROWS FROM (unnest(batch.keys), unnest(p_options)) AS u(key)
-                    WHERE u.unique_opts ->> 'on_conflict' = 'ignore')) IS NOT FALSE;
+            SELECT awa.keep_waiting(array_agg(k.holder), array_agg(k.key))
+              FROM (SELECT t.key, t.holder FROM unnest(taken.keys, taken.holders) t(key, holder)
+                      -- A full join is never a nested loop.
+                      FULL JOIN ROWS FROM (unnest(batch.ids), unnest(batch.keys), unnest(p_options))
+                           AS u(id, key) ON u.key = t.key
+                     GROUP BY t.key, t.holder
+                    HAVING bool_and(t.holder <> u.id)
+                       AND bool_or(u.unique_opts ->> 'on_conflict' = 'ignore')) k) IS NOT FALSE;
     END LOOP;
     -- Jobs whose key was taken by an earlier job, of this set or another.
     RETURN QUERY
