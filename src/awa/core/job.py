@@ -304,7 +304,8 @@ def id_of(job: Job[Any] | int) -> int:
 
 def round_of(job: Job[Any]) -> int:
     """Return the round of a workflow that its idempotency key belongs to, or 0."""
-    number = job.metadata.get(ROUND_KEY)  # any program can write metadata
+    # A Celery task in the pool gets no metadata, and any program can write it.
+    number = (job.metadata or {}).get(ROUND_KEY)
     return number if type(number) is int and 0 < number < 10**15 else 0
 
 
