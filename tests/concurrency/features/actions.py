@@ -48,15 +48,13 @@ SPEC_VALUES = {
     "available": (True,),
     "running": (True,),
     "max_running": (1,),
-    "rate_limit": (2,),
-    "rate_period_seconds": (3600,),
-    "cost": ("arg:n",),
     "per": ("arg:tenant", "kind"),
     "min_attempts": (1,),
     "limit": (1, 2, None),
     "keep": ("newest",),
     "set": ({"tenant": "a"}, {"tenant": "b"}, {"n": 0}, {"full": True}),
 }
+QUOTA = {"rate_limit": 2, "rate_period_seconds": 3600, "cost": "arg:n"}
 ITEMS = "SELECT job_id, state, reason FROM awa.batch_operation_items WHERE operation_id = %s"
 EXPIRE = "; ".join(
     f"""UPDATE awa.{table} SET metadata = metadata || '{{"_awa_expires": "{PASSED}"}}'
@@ -351,6 +349,8 @@ class Episode:
         action = self.random.choice([*sorted(ACTIONS), "cancel"])
         spec, where = self._spec(ACTIONS[action]), {"kind": self.random.choice(self.tasks)}
         spec.pop("running", None)  # only operations can cancel running jobs
+        if action == "limit" and self.random.random() < 0.5:
+            spec |= QUOTA
         self.story.append(f"rule {action} {spec} {where}")
         memory.rule = Operation(
             await rules.create(self.stage.world, action, spec, **where), action, where
