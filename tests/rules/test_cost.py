@@ -343,6 +343,7 @@ def test_command_line_sets_changes_and_removes_the_cost(awa):
     assert "cost 250 in total" in awa(*limit, "--preview").out
     rule = awa("--json", *limit, "--yes").document
     assert rule["spec"] == QUOTA
+    assert "arg:tokens" in awa("events").out
     change = ("--json", "rule", "change", rule["id"])
     assert awa(*change, "--rate", "5/h").document["spec"] == QUOTA | {"rate_limit": 5}
     assert awa(*change, "--cost", "off").document["spec"] == RATE | {"rate_limit": 5}

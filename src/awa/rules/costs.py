@@ -82,7 +82,7 @@ def cost_words(cost: BacklogCost | None) -> str:
         words += f", so the last one starts in {roughly(cost['least_seconds'])} at the earliest"
     if cost["above_quota"]:
         words += (
-            f". Above the whole quota: {about}{quantity(cost['above_quota'])}. Such a job starts "
-            "alone in an empty period"
+            f". The quota of the database is too small for {about}{quantity(cost['above_quota'])}. "
+            "Such a job starts alone in an empty period, and exceeds it"
         )
     return f"{words}."

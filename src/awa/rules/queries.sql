@@ -302,11 +302,13 @@ SELECT r.id, r.action, r.spec, r.filter, r.reason, r.created_by AS actor, r.crea
 
 -- name: surroundings
 -- Returns the time, whether there is a leader, and other active rules with this action and filter.
--- params: action, filter, id (of the rule itself, or null)
+-- Limits with another cost don't count: one for requests and one for tokens belong together.
+-- params: action, filter, cost (or null), id (of the rule itself, or null)
 SELECT clock_timestamp() AS now,
        EXISTS (SELECT FROM awa.leases l WHERE l.expires_at > clock_timestamp()) AS has_leader,
        ARRAY(SELECT r.id FROM awa.active_rules r
               WHERE r.action = %(action)s AND r.filter = %(filter)s AND r.guards_up_to IS NULL
+                AND r.spec ->> 'cost' IS NOT DISTINCT FROM %(cost)s::text
                 AND r.id IS DISTINCT FROM %(id)s::uuid) AS twins
 
 

@@ -539,6 +539,7 @@ async def _complete(databases: Databases, rule: StoredRule) -> None:
 
 async def _warnings(databases: Databases, rule: Rule, rule_id: UUID | None = None) -> list[str]:
     params = {"action": rule.spec.name, "filter": Jsonb(rule.filter.to_json()), "id": rule_id}
+    params["cost"] = rule.spec.to_json().get("cost")
     gathered = await _each(databases, lambda conn: run.rows(conn, "rules/surroundings", params))
     rows = [part[0] for part in gathered.results.values()]
     warnings = rule.warnings(rows[0]["now"]) + [

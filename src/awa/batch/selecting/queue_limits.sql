@@ -6,8 +6,8 @@
 -- params: queue
 -- A queue that a hold or a limit names has been set up, although it has no row of its own yet.
 WITH served AS (
-    SELECT array_agg(DISTINCT kind) AS kinds
-      FROM awa.queue_workers(%(queue)s) worker, unnest(worker.kinds) kind
+    SELECT pg_catalog.array_agg(DISTINCT kind) AS kinds
+      FROM awa.queue_workers(%(queue)s) worker, pg_catalog.unnest(worker.kinds) kind
     HAVING NOT bool_or(worker.is_named)
        AND NOT EXISTS (SELECT FROM awa.queue_meta WHERE queue = %(queue)s)
        AND NOT EXISTS (SELECT FROM awa.lanes WHERE queue = %(queue)s)
@@ -20,7 +20,7 @@ WITH served AS (
     SELECT queue, max_running, rate_limit, rate_period_s, NULL AS cost, NULL::uuid AS rule_id
       FROM awa.queue_meta WHERE max_running IS NOT NULL OR rate_limit IS NOT NULL
     UNION ALL
-    SELECT unnest(rule.queues), (rule.spec ->> 'max_running')::int,
+    SELECT pg_catalog.unnest(rule.queues), (rule.spec ->> 'max_running')::int,
            (rule.spec ->> 'rate_limit')::bigint,
            coalesce((rule.spec ->> 'rate_period_seconds')::float8, 1), rule.spec ->> 'cost', rule.id
       FROM awa.active_rules rule WHERE rule.action = 'limit' AND NOT awa.observes(rule.spec)

@@ -258,10 +258,12 @@ END $$;
 -- Returns the active limits that hold jobs of a queue.
 -- index: deferred_jobs_held
 CREATE OR REPLACE FUNCTION awa.limits_holding(p_queue text) RETURNS TABLE (id uuid, spec jsonb)
-LANGUAGE sql STABLE AS $$
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN QUERY
     SELECT rule.id, awa.own_spec(rule.spec, rule.divided_by) FROM awa.active_rules rule
      WHERE CASE rule.action WHEN 'limit' THEN awa.is_holding(rule.id, NULL, p_queue) END;
-$$;
+END $$;
 
 -- Puts jobs of a queue that limits hold back into lanes, as far as there is room. Returns the
 -- seconds until another claim is worthwhile, or null if no limit holds a job of this queue.

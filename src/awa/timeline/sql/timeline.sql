@@ -47,7 +47,7 @@ BEGIN
         'filter', awa.only_keys(p_filter, named),
         'more_conditions', ARRAY(SELECT k FROM jsonb_object_keys(p_filter - named) k),
         'spec', awa.only_keys(p_spec, '{queue,priority,max_attempts,run_at,shift_seconds,'
-                                      'spread_seconds,operation_id,per}' || numbers_of_rule)),
+                                      'spread_seconds,operation_id,per,cost}' || numbers_of_rule)),
         p_actor, p_reason);
 END $$;
 
