@@ -343,6 +343,12 @@ CREATE TABLE awa.crashes (
     CONSTRAINT crashes_place_check CHECK ((place = ANY (ARRAY['worker'::text, 'trial'::text, 'process'::text])))
 );
 ALTER TABLE ONLY awa.crashes REPLICA IDENTITY FULL;
+CREATE TABLE awa.workflow_windows (
+    workflow_id bigint NOT NULL,
+    step_id bigint NOT NULL,
+    places integer NOT NULL,
+    children int8multirange NOT NULL
+);
 CREATE SEQUENCE awa.relay_lease
     START WITH 0
     INCREMENT BY 1
@@ -519,7 +525,8 @@ CREATE TABLE awa.rules (
     app text,
     name text,
     version text,
-    begins_at timestamp with time zone
+    begins_at timestamp with time zone,
+    divided_by integer
 )
 WITH (fillfactor='50');
 CREATE TABLE awa.job_changes (
@@ -632,6 +639,8 @@ CREATE TABLE awa.runtimes (
     except_queues text[],
     common_kinds text[],
     max_workers integer,
+    releases_permits boolean,
+    retention jsonb,
     CONSTRAINT runtimes_state_check CHECK ((state = ANY (ARRAY['alive'::text, 'stopped'::text, 'dead'::text])))
 )
 WITH (fillfactor='70');
@@ -643,7 +652,8 @@ CREATE TABLE awa.rule_declarations (
     spec jsonb NOT NULL,
     filter jsonb NOT NULL,
     first_declared_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    last_declared_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
+    last_declared_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    divided_by integer
 );
 CREATE TABLE awa.concurrency_admissions (
     key text NOT NULL,
@@ -666,6 +676,15 @@ CREATE TABLE awa.workflow_chores (
     runtime_id uuid
 )
 WITH (autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
+CREATE TABLE awa.retention (
+    name text NOT NULL,
+    keep_s double precision NOT NULL
+);
+CREATE TABLE awa.ring_retention (
+    one boolean DEFAULT true NOT NULL,
+    keep_s double precision NOT NULL,
+    CONSTRAINT ring_retention_one_check CHECK (one)
+);
 CREATE TABLE awa.rule_values (
     rule_id uuid NOT NULL,
     value_key bigint NOT NULL,
@@ -953,6 +972,8 @@ CREATE TABLE awa.queue_meta (
     rate_limit integer,
     rate_period_s double precision,
     paused_reason text,
+    running_divided_by integer,
+    rate_divided_by integer,
     CONSTRAINT queue_meta_check CHECK (((rate_limit IS NULL) = (rate_period_s IS NULL))),
     CONSTRAINT queue_meta_enqueue_shards_check CHECK (((enqueue_shards >= 1) AND (enqueue_shards <= 64))),
     CONSTRAINT queue_meta_max_running_check CHECK (((max_running >= 1) AND (max_running <= 1000000))),
@@ -1028,6 +1049,14 @@ UNION ALL
     p.runtime_id
    FROM awa.past_places p
   WHERE (p.outcome <> 'returned'::awa.attempt_outcome);
+CREATE TABLE awa.rule_reservations (
+    rule_id uuid NOT NULL,
+    value_key bigint NOT NULL,
+    job_id bigint NOT NULL,
+    cost numeric NOT NULL,
+    since timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    renewed_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
+);
 CREATE TABLE awa.rule_tallies (
     rule_id uuid NOT NULL,
     is_merged boolean DEFAULT false NOT NULL,
@@ -1156,7 +1185,8 @@ CREATE VIEW awa.active_rules AS
     app,
     name,
     version,
-    begins_at
+    begins_at,
+    divided_by
    FROM awa.rules rule
   WHERE ((ended_at IS NULL) AND ((expires_at IS NULL) OR (expires_at > clock_timestamp())) AND ((begins_at IS NULL) OR (begins_at <= clock_timestamp())));
 CREATE TABLE awa.activity (
@@ -1409,7 +1439,7 @@ CREATE VIEW awa.rule_actions AS
     example,
     required,
     in_place
-   FROM ( VALUES ('cancel'::text,1,true,false,false,'{reason}'::text[],'{}'::text[],'{}, with an optional "reason"'::text,'{}'::text[],false), ('hold'::text,2,false,false,false,'{}'::text[],'{}'::text[],'{}'::text,'{}'::text[],false), ('move_queue'::text,3,true,false,false,'{queue,priority}'::text[],'{}'::text[],'{"queue": "slow"}, with an optional "priority"'::text,'{queue}'::text[],false), ('set_priority'::text,3,true,false,false,'{priority}'::text[],'{}'::text[],'{"priority": 4}'::text,'{priority}'::text[],false), ('breaker'::text,4,false,true,true,'{per,observe,failure_rate,min_attempts,max_open_seconds}'::text[],'{}'::text[],'{}, with an optional "per", "failure_rate", "min_attempts" and "max_open_seconds"'::text,'{}'::text[],false), ('fair'::text,5,false,true,true,'{per,observe}'::text[],'{}'::text[],'{"per": "tag:tenant"}'::text,'{per}'::text[],false), ('limit'::text,6,false,true,false,'{per,observe,max_running,rate_limit,rate_period_seconds}'::text[],'{max_running,rate_limit}'::text[],'{"max_running": 2} or {"rate_limit": 100, "rate_period_seconds": 60}'::text,'{}'::text[],false)) traits(action, rank, changes_jobs, admits, is_watched, fields, needs, example, required, in_place);
+   FROM ( VALUES ('cancel'::text,1,true,false,false,'{reason}'::text[],'{}'::text[],'{}, with an optional "reason"'::text,'{}'::text[],false), ('hold'::text,2,false,false,false,'{}'::text[],'{}'::text[],'{}'::text,'{}'::text[],false), ('move_queue'::text,3,true,false,false,'{queue,priority}'::text[],'{}'::text[],'{"queue": "slow"}, with an optional "priority"'::text,'{queue}'::text[],false), ('set_priority'::text,3,true,false,false,'{priority}'::text[],'{}'::text[],'{"priority": 4}'::text,'{priority}'::text[],false), ('breaker'::text,4,false,true,true,'{per,observe,failure_rate,min_attempts,max_open_seconds}'::text[],'{}'::text[],'{}, with an optional "per", "failure_rate", "min_attempts" and "max_open_seconds"'::text,'{}'::text[],false), ('fair'::text,5,false,true,true,'{per,observe}'::text[],'{}'::text[],'{"per": "tag:tenant"}'::text,'{per}'::text[],false), ('limit'::text,6,false,true,false,'{per,observe,max_running,rate_limit,rate_period_seconds,cost}'::text[],'{max_running,rate_limit}'::text[],'{"max_running": 2} or {"rate_limit": 100, "rate_period_seconds": 60}'::text,'{}'::text[],false)) traits(action, rank, changes_jobs, admits, is_watched, fields, needs, example, required, in_place);
 CREATE VIEW awa.enforced_rules AS
  SELECT id,
     action,
@@ -1602,13 +1632,15 @@ UNION ALL
 CREATE TABLE awa.job_results (
     job_id bigint NOT NULL,
     slot smallint NOT NULL,
-    value json NOT NULL
+    value json NOT NULL,
+    notes text
 )
 PARTITION BY LIST (slot);
 CREATE TABLE awa.job_results_kept (
     job_id bigint CONSTRAINT job_results_job_id_not_null NOT NULL,
     slot smallint CONSTRAINT job_results_slot_not_null NOT NULL,
-    value json CONSTRAINT job_results_value_not_null NOT NULL
+    value json CONSTRAINT job_results_value_not_null NOT NULL,
+    notes text
 );
 CREATE VIEW awa.job_rows AS
  SELECT 'lane'::text AS source,
@@ -1776,20 +1808,18 @@ UNION ALL
      CROSS JOIN LATERAL ( SELECT d.concurrency_key,
             d.kind,
             d.queue,
-            d.attempt,
-            d.metadata
+            d.attempt
            FROM awa.deferred_jobs d
           WHERE (d.job_id = h.job_id)
         UNION ALL
          SELECT f.concurrency_key,
             f.kind,
             f.queue,
-            f.attempt,
-            f.metadata
+            f.attempt
            FROM awa.finished_jobs f
           WHERE (f.job_id = h.job_id)
  OFFSET 0) j)
-  WHERE ((h.ended_at < (now() - '00:01:00'::interval)) AND ((h.delays_job IS NULL) OR awa.is_sequential(j.concurrency_key, j.metadata)));
+  WHERE ((h.ended_at < (now() - '00:01:00'::interval)) AND (j.concurrency_key IS NOT NULL));
 CREATE TABLE awa.kind_paces (
     kind text NOT NULL,
     ended_at timestamp with time zone NOT NULL,
@@ -2144,11 +2174,6 @@ CREATE TABLE awa.ring (
     last_txid xid8 NOT NULL,
     CONSTRAINT ring_one_check CHECK (one)
 );
-CREATE TABLE awa.ring_retention (
-    one boolean DEFAULT true NOT NULL,
-    keep_s double precision NOT NULL,
-    CONSTRAINT ring_retention_one_check CHECK (one)
-);
 CREATE TABLE awa.rule_attempts (
     rule_id uuid NOT NULL,
     lane_seq bigint NOT NULL,
@@ -2185,7 +2210,9 @@ CREATE TABLE awa.rule_starts (
     at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     jobs integer NOT NULL,
     value_key bigint DEFAULT 0 NOT NULL,
-    value_total bigint
+    value_total bigint,
+    cost numeric,
+    cost_total numeric
 );
 CREATE TABLE awa.rule_sweep (
     one boolean DEFAULT true NOT NULL,
@@ -2335,6 +2362,12 @@ CREATE TABLE awa.task_keys (
     args_form jsonb,
     parameters text,
     options text
+);
+CREATE TABLE awa.task_renames (
+    kind text NOT NULL,
+    path text NOT NULL,
+    new_name text NOT NULL,
+    renamed_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
 );
 CREATE TABLE awa.unchecked_jobs (
     operation_id uuid NOT NULL,
@@ -2511,12 +2544,19 @@ CREATE VIEW awa.wanted_rules AS
     spec,
     filter,
     first_declared_at,
-    last_declared_at
+    last_declared_at,
+    divided_by
    FROM awa.rule_declarations declared
   WHERE (EXISTS ( SELECT
            FROM awa.runtimes worker
           WHERE ((worker.state = 'alive'::text) AND (worker.app = declared.app) AND (('	'::text || declared.version) = ANY (worker.schedules)))))
   ORDER BY app, name, first_declared_at DESC;
+CREATE TABLE awa.workflow_places (
+    job_id bigint NOT NULL,
+    workflow_id bigint NOT NULL,
+    step_id bigint NOT NULL
+)
+WITH (autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
 CREATE TABLE awa.workflow_signal_gates (
     workflow_id bigint NOT NULL,
     sender bigint,
@@ -2683,6 +2723,8 @@ ALTER TABLE ONLY awa.result_slots
     ADD CONSTRAINT result_slots_pkey PRIMARY KEY (slot);
 ALTER TABLE ONLY awa.retention_horizon
     ADD CONSTRAINT retention_horizon_pkey PRIMARY KEY (one);
+ALTER TABLE ONLY awa.retention
+    ADD CONSTRAINT retention_pkey PRIMARY KEY (name);
 ALTER TABLE ONLY awa.revived_children
     ADD CONSTRAINT revived_children_pkey PRIMARY KEY (workflow_id, job_id);
 ALTER TABLE ONLY awa.ring
@@ -2699,6 +2741,8 @@ ALTER TABLE ONLY awa.rule_events
     ADD CONSTRAINT rule_events_pkey PRIMARY KEY (id);
 ALTER TABLE ONLY awa.rule_jobs
     ADD CONSTRAINT rule_jobs_pkey PRIMARY KEY (rule_id, job_id);
+ALTER TABLE ONLY awa.rule_reservations
+    ADD CONSTRAINT rule_reservations_pkey PRIMARY KEY (rule_id, value_key, job_id);
 ALTER TABLE ONLY awa.rule_starts
     ADD CONSTRAINT rule_starts_pkey PRIMARY KEY (rule_id, at, total);
 ALTER TABLE ONLY awa.rule_sweep
@@ -2725,6 +2769,8 @@ ALTER TABLE ONLY awa.task_declarations
     ADD CONSTRAINT task_declarations_pkey PRIMARY KEY (kind, version);
 ALTER TABLE ONLY awa.task_keys
     ADD CONSTRAINT task_keys_pkey PRIMARY KEY (kind);
+ALTER TABLE ONLY awa.task_renames
+    ADD CONSTRAINT task_renames_pkey PRIMARY KEY (kind, path, new_name);
 ALTER TABLE ONLY awa.unchecked_jobs
     ADD CONSTRAINT unchecked_jobs_pkey PRIMARY KEY (operation_id, job_id);
 ALTER TABLE ONLY awa.unique_keys
@@ -2733,6 +2779,8 @@ ALTER TABLE ONLY awa.unmatched_values
     ADD CONSTRAINT unmatched_values_pkey PRIMARY KEY (operation_id, value);
 ALTER TABLE ONLY awa.workflow_chores
     ADD CONSTRAINT workflow_chores_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY awa.workflow_places
+    ADD CONSTRAINT workflow_places_pkey PRIMARY KEY (job_id);
 ALTER TABLE ONLY awa.workflow_settings
     ADD CONSTRAINT workflow_settings_pkey PRIMARY KEY (only_row);
 ALTER TABLE ONLY awa.workflow_signal_gates
@@ -2747,6 +2795,8 @@ ALTER TABLE ONLY awa.workflow_steps
     ADD CONSTRAINT workflow_steps_workflow_id_key_key UNIQUE (workflow_id, key);
 ALTER TABLE ONLY awa.workflow_values
     ADD CONSTRAINT workflow_values_pkey PRIMARY KEY (workflow_id, step_id, job_id);
+ALTER TABLE ONLY awa.workflow_windows
+    ADD CONSTRAINT workflow_windows_pkey PRIMARY KEY (workflow_id, step_id);
 CREATE INDEX activity_at_idx ON awa.activity USING btree (at);
 CREATE INDEX attempts_job_id_idx ON awa.attempts USING btree (job_id);
 CREATE INDEX attempts_runtime_id_idx ON awa.attempts USING btree (runtime_id);
@@ -2855,10 +2905,12 @@ CREATE INDEX rules_unclosed ON awa.rules USING btree (ended_at) WHERE ((ended_at
 CREATE INDEX runtimes_by_release ON awa.runtimes USING btree (release) WHERE (release IS NOT NULL);
 CREATE INDEX runtimes_ended ON awa.runtimes USING btree (ended_at) WHERE (ended_at IS NOT NULL);
 CREATE INDEX runtimes_unsettled ON awa.runtimes USING btree (id) WHERE ((state = 'alive'::text) OR (NOT settled));
+CREATE INDEX task_renames_renamed_at_idx ON awa.task_renames USING btree (renamed_at);
 CREATE INDEX workflow_chores_due_at_idx ON awa.workflow_chores USING btree (due_at);
 CREATE INDEX workflow_chores_workflow_id_step_id_idx ON awa.workflow_chores USING btree (workflow_id, step_id);
 CREATE INDEX workflow_inbox_added_at_idx ON awa.workflow_inbox USING btree (added_at) WHERE unread;
 CREATE INDEX workflow_inbox_workflow_id_step_id_idx ON awa.workflow_inbox USING btree (workflow_id, step_id);
+CREATE INDEX workflow_places_workflow_id_step_id_idx ON awa.workflow_places USING btree (workflow_id, step_id);
 CREATE INDEX workflow_signal_gates_workflow_id_idx ON awa.workflow_signal_gates USING btree (workflow_id);
 CREATE INDEX workflow_steps_rejections ON awa.workflow_steps USING btree (id) WHERE (type = 'rejected'::text);
 CREATE INDEX workflow_values_job_id_idx ON awa.workflow_values USING btree (job_id);
@@ -2923,7 +2975,7 @@ CREATE TRIGGER release_list AFTER DELETE ON awa.batch_operations FOR EACH ROW WH
 CREATE TRIGGER release_once BEFORE UPDATE ON awa.batch_operation_holds FOR EACH ROW WHEN ((old.released_at IS NOT NULL)) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER remember_purged AFTER DELETE ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.remember_purged();
 CREATE TRIGGER report_failed_children AFTER INSERT ON awa.finished_jobs REFERENCING NEW TABLE AS ended FOR EACH STATEMENT EXECUTE FUNCTION awa.report_failed_children();
-CREATE TRIGGER report_waiting AFTER INSERT OR UPDATE OF state ON awa.deferred_jobs FOR EACH ROW WHEN (((new.state = 'scheduled'::text) AND ((new.metadata -> '_awa_awaits'::text) ?| '{steps,signals}'::text[]))) EXECUTE FUNCTION awa.report_waiting();
+CREATE TRIGGER report_waiting AFTER INSERT OR UPDATE OF state ON awa.deferred_jobs FOR EACH ROW WHEN (((new.state = 'scheduled'::text) AND ((new.metadata -> '_awa_awaits'::text) ?| '{steps,signals,gather}'::text[]))) EXECUTE FUNCTION awa.report_waiting();
 CREATE TRIGGER restart_records BEFORE UPDATE OF cron_expr, timezone, start_at, end_at ON awa.cron_jobs FOR EACH ROW WHEN (((((old.cron_expr IS DISTINCT FROM new.cron_expr) OR (old.timezone IS DISTINCT FROM new.timezone)) OR (old.start_at IS DISTINCT FROM new.start_at)) OR ((old.next_fire_at IS NULL) AND (old.end_at < COALESCE(new.end_at, 'infinity'::timestamp with time zone)) AND (old.end_at < clock_timestamp())))) EXECUTE FUNCTION awa.restart_tick_records();
 CREATE TRIGGER roll_up_activity AFTER INSERT ON awa.activity FOR EACH ROW EXECUTE FUNCTION awa.roll_up_activity();
 CREATE TRIGGER stamp BEFORE INSERT ON awa.batch_operation_events FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_entry();

@@ -168,7 +168,7 @@ class Client:
         max_attempts: int | None = None,
         backoff: Backoff | None = None,
         task_timeout: float | timedelta | None = None,
-        unknown_args: UnknownArgs = "warn",
+        unknown_args: UnknownArgs = "wait",
     ) -> None:
         """Create a client, without connecting or reading the environment yet.
 
@@ -193,7 +193,7 @@ class Client:
             task_timeout: The `timeout` of tasks that have none, in seconds or as a timedelta. It
                 doesn't apply to workflows or Celery's tasks. By default, there is no limit.
             unknown_args: What tasks do by default if a job has an argument that they don't accept.
-                "warn" runs the job without it, and "wait" leaves it for a worker that accepts it.
+                "wait" leaves the job for a worker that accepts it, and "warn" runs it without.
 
         Raises:
             ValidationError: If an option is invalid.
@@ -387,7 +387,8 @@ class Client:
         enqueued. A fleet finds only jobs that were enqueued without a placement `key` or
         `database`, or else those in the database of `connection`.
 
-        As with `cancel`, no undo restarts a job with this key that is cancelled already.
+        It looks only in the caller's scope: see `awa.before_enqueue`. As with `cancel`, no undo
+        restarts a job with this key that is cancelled already.
 
         Args:
             args: The job's arguments.
@@ -398,8 +399,8 @@ class Client:
                 uniqueness by kind and arguments.
             run_at: The job's due time, if it is unique `by_period`.
             reason: Why you make this change. The timeline shows this text.
-            connection: Cancel the job in this transaction, as with `cancel`. The connection of a
-                draft isn't used, because its role may not be allowed to cancel jobs.
+            connection: Cancel the job in this transaction, as with `cancel`. If `args` is a
+                draft that names a connection, pass the same one here.
 
         Returns:
             The cancelled job.
@@ -484,7 +485,8 @@ class Client:
         Args:
             rule_id: The rule's ID, or a unique prefix of at least four characters.
             spec: The new spec of a "limit", "fair" or "breaker" rule. It replaces the whole spec
-                except for `per`, which can't change. None keeps the spec.
+                except for `per`, which can't change, and `cost`, which stays unless the spec has
+                another `cost` or sets it to None. None keeps the spec.
             expires_at: The new expiry: a time, a duration from now (a timedelta or a text such as
                 "2h"), or "never". None keeps the expiry.
             reason: Why you make this change. The timeline shows this text.
@@ -624,6 +626,9 @@ class Client:
                 - "limit": Limit them across all workers. The spec has `max_running`, or
                   `rate_limit` and `rate_period_seconds`, or both limits. With `per`, such as
                   "tag:tenant", "context:tenant" or "arg:customer.id", each value has its own limit.
+                  With `cost`, such as "arg:tokens", the rate limits the sum of that number, and a
+                  job without one costs 1. A fleet divides a limit without `per` among its
+                  databases, so its numbers must be at least the number of databases.
                 - "fair": Let other jobs pass the jobs of a tenant that floods the queue. The spec's
                   `per` identifies the tenant.
                 - "breaker": Hold them while many of them fail, as a circuit breaker. The spec may
@@ -1081,7 +1086,8 @@ class Client:
     def insert(self, args: A, **options: Unpack[JobOptions]) -> Job[A]:
         """Enqueue a job.
 
-        To commit the job together with your own rows, use `transaction`.
+        To commit the job together with your own rows, use `transaction`. If this client doesn't
+        have the job's task, the job gets the options that workers have published for it.
 
         Args:
             args: The job's arguments: a dataclass, a pydantic model, or a dict together with
@@ -1116,7 +1122,7 @@ class Client:
 
         Raises:
             ValidationError: If the arguments or options are invalid. Its `fields` lists the
-                problems.
+                problems. Also if the task's key is a function, and this client lacks the task.
             UniqueConflict: If another job holds the unique key. Its `job_id` identifies that job.
 
         Example:
@@ -1669,8 +1675,8 @@ class Client:
             name: The schedule's name.
             cron_expr: A cron expression with five fields (minute, hour, day, month, weekday), or
                 six with seconds first. It can also be a shorthand such as "@daily", or a timedelta
-                for a fixed interval. A misleading expression such as `*/90 * * * *`, which doesn't
-                run every 90 minutes, causes a `UserWarning`.
+                for a fixed interval. `client.start` refuses a new schedule with a step that doesn't
+                fit twice into its field: `*/90 * * * *` wouldn't run every 90 minutes.
             args_type: The job to enqueue: a draft such as `send_report.draft(7)`, or arguments as
                 in `insert`. Alternatively, pass their class here and the arguments in `args`.
             args: The job's arguments, if `args_type` is their class.
@@ -1811,6 +1817,7 @@ class Client:
             The preview, with the number of jobs in `total_matched`, a `sample`, a `breakdown` and
             `warnings`. `running` counts the matching jobs that have already started, which the rule
             wouldn't interrupt. With `per`, `groups` has the values with the most waiting jobs.
+            With `cost`, the preview's `cost` has their `total`, and the `least_seconds` they need.
 
         Raises:
             ValidationError: If an argument is invalid.
@@ -2029,14 +2036,15 @@ class Client:
             timeout: How long to wait, in seconds or as a timedelta. By default, there is no limit.
 
         Returns:
-            The return value as decoded JSON. For example, a dataclass comes back as a dict.
+            The return value as decoded JSON. For example, a dataclass comes back as a dict. For the
+            value with its types, call the task's own `result`.
 
         Raises:
             JobFailed: If the job failed permanently or was cancelled.
             NotFound: If the job doesn't exist, its transaction hasn't committed yet, or its result
                 has expired.
             TimeoutError: If the job hasn't ended in time. This doesn't affect the job.
-            ValidationError: If the ID or the timeout is invalid.
+            ValidationError: If the result couldn't be stored, or the ID or the timeout is invalid.
 
         Example:
             >>> @client.task
@@ -2356,12 +2364,15 @@ class Client:
         `remove_cron_job` is called. The maintenance leader enqueues its jobs. Replacing a paused
         schedule doesn't resume it.
 
+        Its jobs get the scope of this call, such as its tenant: see `before_enqueue`. If a call
+        without a scope replaces the schedule, the stored scope stays.
+
         Args:
             name: The schedule's name.
             cron_expr: A cron expression with five fields (minute, hour, day, month, weekday), or
                 six with seconds first. It can also be a shorthand such as "@daily", or a timedelta
-                for a fixed interval. A misleading expression such as `*/90 * * * *`, which doesn't
-                run every 90 minutes, causes a `UserWarning`.
+                for a fixed interval. A new step that doesn't fit twice into its field is refused:
+                `*/90 * * * *` wouldn't run every 90 minutes.
             args: The job's arguments, as in `insert`.
             timezone: The time zone of the expression, as a name such as "Europe/Berlin" or a
                 `ZoneInfo`.
@@ -2373,7 +2384,8 @@ class Client:
                 The actual delay is derived from the name, so it is the same for every run. Use it
                 to spread out schedules that share an expression.
             connection: Make the change in this transaction: an `awa.Transaction`, or a connection
-                or session that `awa.bridge` accepts.
+                or session that `awa.bridge` accepts. A draft that names a connection needs the same
+                one here.
             key: In a fleet, the key that selects the database. It is ignored with `connection`.
             database: In a fleet, the name of the database. It can't be combined with `connection`.
             **options: The options of each job, as in `insert`: `kind`, `queue`, `priority`,
@@ -2509,7 +2521,8 @@ class Client:
         """Limit the concurrency or the rate of a queue, across all workers.
 
         Pass None to remove a limit. A limit that you omit stays as it is. Lowering a limit doesn't
-        interrupt running jobs. In a fleet, the limits apply to each database separately.
+        interrupt running jobs. A fleet divides the limits among its databases, so each limit must
+        be at least their number.
 
         Args:
             queue: The queue name.
@@ -2751,7 +2764,8 @@ class Client:
             aliases: Former kinds whose jobs this task also runs. Use it when you rename a task.
             queue: The default queue of the jobs. Defaults to "default".
             priority: The default priority, from 1 (runs first) to 4 (runs last). Defaults to 2.
-            tags: The default labels of the jobs, for searches and filters.
+            tags: The default labels of the jobs, for searches and filters. A template such as
+                "tenant:{tenant}" is filled from the arguments.
             max_attempts: How many times to try a job, including the first attempt. Defaults to the
                 client's `max_attempts`, or 25.
             backoff: The delay before a retry. Pass seconds or a timedelta, a list of delays whose
@@ -2781,9 +2795,9 @@ class Client:
                 (argument objects or drafts). They are inserted in the transaction that completes
                 the job.
             on_failed: Like `on_completed`, for a job that fails permanently.
-            unknown_args: What to do if a job has an argument that the task doesn't accept. "warn"
-                runs the job without it, and "wait" leaves the job for a worker that accepts it.
-                Defaults to the client's `unknown_args`.
+            unknown_args: What to do if a job has an argument that the task doesn't accept. "wait"
+                leaves the job for a worker that accepts it, and "warn" runs the job without it.
+                Defaults to the client's `unknown_args`, which is "wait".
             keep: How long to keep completed jobs and their results, in seconds or as a timedelta.
                 It can extend the default retention, but not shorten it.
 
@@ -2825,7 +2839,8 @@ class Client:
             aliases: Former kinds whose jobs this task also runs. Use it when you rename a task.
             queue: The default queue of the jobs. Defaults to "default".
             priority: The default priority, from 1 (runs first) to 4 (runs last). Defaults to 2.
-            tags: The default labels of the jobs, for searches and filters.
+            tags: The default labels of the jobs, for searches and filters. A template such as
+                "tenant:{tenant}" is filled from the arguments.
             max_attempts: How many times to try a job, including the first attempt. Defaults to the
                 client's `max_attempts`, or 25.
             backoff: The delay before a retry. Pass seconds or a timedelta, a list of delays whose
@@ -2855,9 +2870,9 @@ class Client:
                 (argument objects or drafts). They are inserted in the transaction that completes
                 the job.
             on_failed: Like `on_completed`, for a job that fails permanently.
-            unknown_args: What to do if a job has an argument that the task doesn't accept. "warn"
-                runs the job without it, and "wait" leaves the job for a worker that accepts it.
-                Defaults to the client's `unknown_args`.
+            unknown_args: What to do if a job has an argument that the task doesn't accept. "wait"
+                leaves the job for a worker that accepts it, and "warn" runs the job without it.
+                Defaults to the client's `unknown_args`, which is "wait".
             keep: How long to keep completed jobs and their results, in seconds or as a timedelta.
                 It can extend the default retention, but not shorten it.
 
@@ -2899,7 +2914,8 @@ class Client:
             aliases: Former kinds whose jobs this task also runs. Use it when you rename a task.
             queue: The default queue of the jobs. Defaults to "default".
             priority: The default priority, from 1 (runs first) to 4 (runs last). Defaults to 2.
-            tags: The default labels of the jobs, for searches and filters.
+            tags: The default labels of the jobs, for searches and filters. A template such as
+                "tenant:{tenant}" is filled from the arguments.
             max_attempts: How many times to try a job, including the first attempt. Defaults to the
                 client's `max_attempts`, or 25.
             backoff: The delay before a retry. Pass seconds or a timedelta, a list of delays whose
@@ -2929,9 +2945,9 @@ class Client:
                 (argument objects or drafts). They are inserted in the transaction that completes
                 the job.
             on_failed: Like `on_completed`, for a job that fails permanently.
-            unknown_args: What to do if a job has an argument that the task doesn't accept. "warn"
-                runs the job without it, and "wait" leaves the job for a worker that accepts it.
-                Defaults to the client's `unknown_args`.
+            unknown_args: What to do if a job has an argument that the task doesn't accept. "wait"
+                leaves the job for a worker that accepts it, and "warn" runs the job without it.
+                Defaults to the client's `unknown_args`, which is "wait".
             keep: How long to keep completed jobs and their results, in seconds or as a timedelta.
                 It can extend the default retention, but not shorten it.
 
@@ -3091,8 +3107,9 @@ class Client:
             max_bytes: The maximum size of the recorded values. Defaults to 64 MiB.
             removed: The names of calls that you have removed from the code, but that unfinished
                 workflows have already recorded.
-            new_calls: What happens if a deploy adds a call before recorded calls. "run" (the
-                default) runs it, and "stop" raises `WorkflowChanged`.
+            new_calls: What happens if a deploy adds a call before recorded calls. "stop" (the
+                default) raises `WorkflowChanged`, so put the call behind `awa.patched`. "run" runs
+                it, although it may replace a recorded call and repeat its effect.
             **options: The task options that `awa.TaskOptions` explains: `kind`, `aliases`, `queue`,
                 `priority`, `tags`, `max_attempts`, `backoff`, `autoretry_for`, `timeout`,
                 `expires`, `unique_opts`, `concurrency_key`, `concurrency_limit`, `sequential`,
@@ -3142,8 +3159,9 @@ class Client:
             max_bytes: The maximum size of the recorded values. Defaults to 64 MiB.
             removed: The names of calls that you have removed from the code, but that unfinished
                 workflows have already recorded.
-            new_calls: What happens if a deploy adds a call before recorded calls. "run" (the
-                default) runs it, and "stop" raises `WorkflowChanged`.
+            new_calls: What happens if a deploy adds a call before recorded calls. "stop" (the
+                default) raises `WorkflowChanged`, so put the call behind `awa.patched`. "run" runs
+                it, although it may replace a recorded call and repeat its effect.
             **options: The task options that `awa.TaskOptions` explains: `kind`, `aliases`, `queue`,
                 `priority`, `tags`, `max_attempts`, `backoff`, `autoretry_for`, `timeout`,
                 `expires`, `unique_opts`, `concurrency_key`, `concurrency_limit`, `sequential`,

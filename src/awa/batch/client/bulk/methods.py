@@ -180,8 +180,9 @@ class Bulk(BulkBase[OperationResult, PreviewResult]):
         """Cancel the duplicates among the waiting jobs of a search.
 
         In each group of duplicate jobs, one job is kept and the others are cancelled. Jobs whose
-        tags, context or metadata differ are kept apart, unless the search has is:labelled. It
-        selects jobs in these states: scheduled, available, retryable.
+        tags, scope or metadata differ are kept apart, unless the search has is:labelled. Without a
+        declared scope, the whole context is compared. It selects jobs in these states: scheduled,
+        available, retryable.
 
         Args:
             filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter` or a mapping.
