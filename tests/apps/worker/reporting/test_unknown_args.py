@@ -152,7 +152,7 @@ async def test_job_waits_if_the_class_forbids_a_field_that_has_its_default(clien
     assert [ran.outcome for ran in await drain(client, now=datetime.now(UTC))] == ["snoozed"]
 
 
-async def test_repair_of_the_doctor_removes_a_nested_field(client, conn, database_url):
+async def test_repair_of_the_doctor_removes_a_nested_field(client, conn, database_url, follow):
     @client.task
     async def purge(options: Options) -> int:
         return options.days
@@ -162,8 +162,10 @@ async def test_repair_of_the_doctor_removes_a_nested_field(client, conn, databas
     await drain(client, now=datetime.now(UTC))
     rows = await run_query(conn, maintenance_tasks.unknown_kinds_query())
     (finding,) = about_unknown_kinds(rows, datetime.now(UTC))
-    assert finding.command.endswith("--remove=options.gone")
-    await client.edit_job_args(job.id, remove=["options.gone"])
+    await purge.options(delay=3600).enqueue(Options())
+    await follow(
+        finding.command, source="monitoring/diagnosing/queue_findings.py", changes=[job.id]
+    )
     await drain(client, now=datetime.now(UTC) + timedelta(minutes=1))
     assert await purge.result(job, 0) == 3
 
