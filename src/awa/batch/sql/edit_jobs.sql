@@ -228,6 +228,9 @@ DECLARE
     started constant bigint[] := awa.with_journal(p_ids);
     steps record;
 BEGIN
+    IF p_spec ? 'rename' THEN
+        PERFORM awa.note_renames(outside, p_lanes, p_seqs, p_slots, p_spec -> 'rename');
+    END IF;
     SELECT * INTO steps FROM awa.edit_steps(p_spec);
     RETURN QUERY SELECT * FROM awa.apply_edits(ARRAY(
         SELECT e FROM awa.locked_rows(outside, p_lanes, p_seqs, p_slots) j
