@@ -30,6 +30,7 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);
 BEGIN
+    PERFORM awa.note_renames(outside, p_lanes, p_seqs, p_slots, jsonb_build_object('', p_kind));
     RETURN QUERY SELECT * FROM awa.apply_edits(ARRAY(
         SELECT e FROM awa.locked_rows(outside, p_lanes, p_seqs, p_slots) j
          CROSS JOIN LATERAL (
