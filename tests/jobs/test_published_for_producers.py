@@ -39,6 +39,12 @@ async def as_schedule(client, job):
     await client.trigger_cron_job("daily")
 
 
+async def as_declared_schedule(client, job):
+    client.periodic("daily", "0 9 * * *", job)
+    await client.start(["other"])
+    await client.trigger_cron_job("daily")
+
+
 WAYS = {
     "insert": lambda client, job: client.insert(job),
     "insert_many": lambda client, job: client.insert_many([job]),
@@ -46,6 +52,7 @@ WAYS = {
     "dict": lambda client, job: client.insert({"card": job.card}, kind="charge"),
     "transaction": lambda client, job: in_transaction(client, lambda tx: tx.insert(job)),
     "schedule": as_schedule,
+    "declared": as_declared_schedule,
     "bridge": lambda client, job: in_transaction(
         client, lambda tx: bridge.insert_many_jobs(tx.connection, [job])
     ),
@@ -66,6 +73,20 @@ async def test_key_that_needs_a_function_is_refused(client, conn, way):
     with pytest.raises(awa.ValidationError, match="with a function"):
         await WAYS[way](client, Charge("a"))
     assert await client.list_jobs() == []
+
+
+@pytest.mark.parametrize("way", ["follow_up", "on_completed"])
+async def test_follow_up_gets_the_published_options(client, conn, rows, way):
+    await publish(conn, queue="billing", max_attempts=1, concurrency_key="card-{card}")
+
+    @client.task(on_completed=(lambda job: Charge("a")) if way == "on_completed" else None)
+    async def order(job: awa.Job) -> None:
+        if way == "follow_up":
+            job.follow_up(Charge("a"))
+
+    await client.start(["default"], roles=["worker"])
+    await client.result(await order.enqueue(), 60)
+    assert rows(STORED)[1:] == [("billing", 1, "card-a")]
 
 
 async def test_options_of_the_call_and_a_task_of_the_client_come_first(client, conn, rows):

@@ -121,7 +121,9 @@ class CronMethods(ClientBase):
         for pitfall in schedule.pitfalls():
             warn(UserWarning(f"the schedule {name!r} ({cron_expr}): {pitfall}"))
         self._warn_if_started(f"the schedule {name!r}")
-        self.schedules[name] = schedule
+        self.schedules[name] = dynamic.with_published_options(
+            schedule, job_args, options, self.tasks
+        )
 
     async def set_cron_job(
         self,

@@ -37,8 +37,7 @@ async def store(conn: Connection, schedule: Schedule, *, is_moved: bool = False)
 
     A schedule that `is_moved` has had this expression in another database.
     """
-    if schedule.complete_job:
-        schedule = replace(schedule, job=await schedule.complete_job(conn, schedule.job))
+    schedule = await schedule.completed(conn)
     columns = columns_of(schedule) | {
         **schedule.bounds._asdict(),
         "name": schedule.name,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextvars import Context
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from functools import partial
@@ -15,6 +15,7 @@ from cronsim import CronSim, CronSimError
 
 from awa.core import context
 from awa.core.checks import check_member, check_queue
+from awa.core.db.run import Connection
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, invalid_fields
 from awa.core.job import ENQUEUED_BY_KEY
 from awa.core.logs import Log
@@ -55,12 +56,18 @@ class Schedule:
     job: NewJob
     jitter_s: int = 0
     bounds: Bounds = UNBOUNDED
-    complete_job: Callable[[Any, NewJob], Awaitable[NewJob]] | None = None
+    complete_job: Callable[[Connection, NewJob], Awaitable[NewJob]] | None = None
     """Adds options to the job, with a connection to the database that stores the schedule."""
 
     def first_tick(self, after: datetime) -> datetime | None:
         """Return the next tick, or None if the schedule has ended."""
         return next_tick(self.cron_expr, self.timezone, after, self.bounds)
+
+    async def completed(self, conn: Connection) -> Schedule:
+        """Return the schedule with the options that `complete_job` adds."""
+        if self.complete_job is None:
+            return self
+        return replace(self, job=await self.complete_job(conn, self.job))
 
     def check_steps(self, *, is_stored: bool) -> None:
         """Raise ValidationError for a step such as */90, unless the schedule has it already."""

@@ -14,6 +14,7 @@ from awa.apps.worker.support.exceptions import only_exceptions
 from awa.core import context
 from awa.core.db.run import Connection
 from awa.core.engine.inserting.enqueue import enqueue_follow_ups
+from awa.core.engine.inserting.published import for_later, with_published
 from awa.core.engine.observing import metrics
 from awa.core.job import ENQUEUED_BY_KEY, Job
 from awa.core.options import JobOptions, check_options
@@ -25,9 +26,10 @@ from awa.core.telemetry import tracing
 
 def make_follow_up(args: object, options: JobOptions, tasks: Tasks) -> NewJob:
     """Return a follow-up, checked. Raises ValidationError as an insert does."""
-    job = prepare(args, check_options(options), tasks)
+    checked = check_options(options)
+    job = prepare(args, checked, tasks)
     refuse_unused([args], FOR_LATER_JOBS)
-    return job
+    return for_later(job, args, checked, tasks)
 
 
 def follow_ups_from(hook: FollowUps[Any], job: Job[Any], tasks: Tasks) -> list[NewJob]:
@@ -51,11 +53,12 @@ def follow_ups_from(hook: FollowUps[Any], job: Job[Any], tasks: Tasks) -> list[N
             metadata = {context.SCOPE_KEY: keys, **metadata}
         options["metadata"] = {**metadata, **inherited}
         check_complete(options)
-    return jobs
+    return [for_later(new, call, {}, tasks) for new, call in zip(jobs, calls, strict=True)]
 
 
 async def insert_follow_ups(conn: Connection, jobs: Sequence[NewJob]) -> None:
     """Insert follow-ups in the caller's transaction."""
+    jobs = await with_published(conn, jobs)
     await enqueue_follow_ups(conn, jobs)
     for queue, count in Counter(job.options["queue"] for job in jobs).items():
         metrics.INSERTED.add(count, queue)

@@ -46,6 +46,7 @@ from awa.callbacks.service import keep_follow_ups
 from awa.core.db.errors import is_unstorable, may_have_committed
 from awa.core.db.pool import Pool, connection
 from awa.core.db.run import Connection
+from awa.core.engine.inserting.published import with_published
 from awa.core.engine.observing import metrics
 from awa.core.engine.working.finish import complete, finish
 from awa.core.engine.working.results import store_results
@@ -437,7 +438,10 @@ async def _finish(conn: Connection, ledger: WorkerLedger, endings: list[Attempt]
                 case "failed":
                     follow_ups += failed
                 case "waiting_external" if ending.callback_id is not None:
-                    follow_ups_by_callback[ending.callback_id] = completed, failed
+                    follow_ups_by_callback[ending.callback_id] = (
+                        await with_published(conn, completed),
+                        await with_published(conn, failed),
+                    )
         await insert_follow_ups(conn, follow_ups)
         if follow_ups_by_callback:
             await keep_follow_ups(conn, follow_ups_by_callback)

@@ -36,6 +36,8 @@ from awa.core.tasks.task import Task, Tasks
 
 # A task with one of these published options can give each of its jobs other values.
 _PER_JOB: Final = frozenset({"key", "unique_opts", "tag_defaults"})
+# Among the options of a follow-up whose task the worker lacks: those that the caller has set.
+_EXPLICIT: Final = "explicit_options"
 
 
 class JobByName(NamedTuple):
@@ -91,6 +93,24 @@ def kind_without_task(job: object, options: Options, tasks: Tasks | None) -> str
         return check_kind(kind) if task_of(kind, tasks) is None else None
     except (ValidationError, TypeError):  # preparing the job raises it, with the job's position
         return None
+
+
+def for_later(new: NewJob, job: object, options: Options, tasks: Tasks) -> NewJob:
+    """Mark what was prepared from a `job`, if `with_published` must complete it."""
+    if kind_without_task(job, options, tasks) is not None:
+        new.options[_EXPLICIT] = list(_unwrapped(job, options)[1])
+    return new
+
+
+async def with_published(conn: Connection, jobs: Sequence[NewJob]) -> list[NewJob]:
+    """Add the published options to the jobs that `for_later` has marked. Raises ValidationError."""
+    by_name = [
+        JobByName(args_json, options, tuple(options.pop(_EXPLICIT)))
+        for args_json, marked in jobs
+        if _EXPLICIT in marked and (options := dict(marked))
+    ]
+    completed = iter(await PublishedOptions().add_to(conn, by_name))
+    return [next(completed) if _EXPLICIT in job.options else job for job in jobs]
 
 
 class PublishedOptions:
