@@ -13,7 +13,8 @@ A comment before a code block controls how the tests run it:
 
     <!-- run: given schema, jobs 20 failed --> call these functions of `situations.py`
 
-In a shell block, OPERATION_ID and RULE_ID stand for the ids of the latest operation and rule.
+In a shell block, OPERATION_ID and RULE_ID stand for the ids of the latest operation and rule, and
+WORKFLOW_ID for the latest workflow that is not a child.
 
 In the README, an `awa` command inside a sentence runs too, like a shell block at that place.
 """

@@ -41,11 +41,12 @@ class Sandbox:
         self._quick_awa = quick_awa
         self._folder = folder
         self._url = database_url
-        self._variables = variables
+        self.variables = dict(variables)
+        """The environment variables of shell blocks."""
         # Dataclasses and pydantic look up the module of a class by its name.
         self._session = ModuleType("awa_docs_page")
         sys.modules[self._session.__name__] = self._session
-        self._background: list[asyncio.subprocess.Process] = []
+        self._background: list[tuple[asyncio.subprocess.Process, int]] = []
         self._client = awa.AsyncClient(database_url)
         self._printed = ""
         self.outputs: dict[Block, str] = {}
@@ -78,15 +79,15 @@ class Sandbox:
                 raise AssertionError(f"{block}: can't run {language!r} with {words!r}")
 
     async def close(self) -> None:
-        """Stop the background processes. They must exit with 0."""
+        """Stop the background processes. Each must exit with its expected code."""
         sys.modules.pop(self._session.__name__, None)
         await self._client.close()
         codes = []
-        for process in reversed(self._background):  # later ones may depend on earlier ones
+        for process, _ in reversed(self._background):  # later ones may depend on earlier ones
             if process.returncode is None:
                 process.send_signal(signal.SIGTERM)
             codes.append(await asyncio.wait_for(process.wait(), COMMAND_TIMEOUT_S))
-        assert not any(codes)
+        assert codes == [code for _, code in reversed(self._background)]
 
     async def _prepare(self, block: Block) -> None:
         for name, *words in map(str.split, block.rest.split(",")):
@@ -135,7 +136,9 @@ class Sandbox:
                 process.kill()
             await process.wait()
             raise
-        self._background.append(process)
+        # After a clean shutdown, uvicorn raises the signal again.
+        code = -signal.SIGTERM if block.text.startswith("uvicorn ") else 0
+        self._background.append((process, code))
 
     async def _launch(self, block: Block) -> asyncio.subprocess.Process:
         program = block.text.split()[0]
@@ -145,13 +148,16 @@ class Sandbox:
         script = block.text.replace("awa --embedded ", "awa ")
         if block.verb == "background":  # the sandbox reads its output, and stops it
             script = script.replace(" > worker.log 2>&1 &", "")
-        script = PORT.sub(self._variables["PAGE_PORT"], script)
+        script = PORT.sub(self.variables["PAGE_PORT"], script)
         for name, latest in (
             ("OPERATION_ID", self._client.list_batch_operations),
             ("RULE_ID", self._client.list_rules),
         ):
             if name in script:
                 script = script.replace(name, str((await latest(limit=1))[0]["id"]))
+        if "WORKFLOW_ID" in script:
+            (workflow,) = await self._client.list_jobs("is:workflow -is:child", limit=1)
+            script = script.replace("WORKFLOW_ID", str(workflow.id))
         return await asyncio.create_subprocess_exec(
             *("bash", "-euo", "pipefail", "-c", script),
             cwd=self._folder,
@@ -173,5 +179,5 @@ class Sandbox:
             "HOME": str(self._folder),
             "PYTEST_ADDOPTS": "-p no:schemathesis",  # no page needs it, and its import is slow
             **ENVIRONMENT,
-            **self._variables,
+            **self.variables,
         }

@@ -281,11 +281,11 @@ async def documents(client: awa.AsyncClient) -> None:
         )
 
 
-async def progress(client: awa.AsyncClient, job_id: str, percent: str) -> None:
-    """Wait until a job's progress has this percentage."""
+async def reindexed(client: awa.AsyncClient, percent: str) -> None:
+    """Wait until the re-index has this percentage."""
 
     async def reached() -> bool:
-        job = await client.get_job(int(job_id))
+        (job,) = await client.list_jobs(kind="reindex")
         return job.progress is not None and job.progress["percent"] == float(percent)
 
     await eventually(reached)

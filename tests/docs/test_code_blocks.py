@@ -28,7 +28,7 @@ def marks_of(page: Path) -> list[pytest.MarkDecorator]:
 )
 async def test_code_blocks_run(page: Path, sandbox: Sandbox) -> None:
     uses_sdk = any("import openai" in block.text for block in blocks(page))
-    with model_api() if uses_sdk else nullcontext():
+    with model_api(sandbox) if uses_sdk else nullcontext():
         for block in blocks(page):
             await sandbox.run(block)
     if RENEW:
