@@ -7,6 +7,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from threading import Thread
 
 import httpx
+import pytest
 
 from tests.docs.sandbox import Sandbox
 
@@ -56,12 +57,17 @@ class _Handler(BaseHTTPRequestHandler):
 
 @contextmanager
 def model_api(sandbox: Sandbox) -> Iterator[ModelApi]:
-    """Run the server, and point the sandbox's programs at it with a dummy key."""
-    with ModelApi() as server:
+    """Run the server, and point the page's code at it with a dummy key."""
+    with ModelApi() as server, pytest.MonkeyPatch.context() as patch:
         url = f"http://127.0.0.1:{server.server_port}"
-        sandbox.variables.update(
-            OPENAI_BASE_URL=url, OPENAI_API_KEY="dummy", SCANNER_URL=f"{url}/scans"
-        )
+        for name, value in (
+            ("OPENAI_BASE_URL", url),
+            ("OPENAI_API_KEY", "dummy"),
+            ("SCANNER_URL", f"{url}/scans"),
+            ("no_proxy", "127.0.0.1"),
+        ):
+            patch.setenv(name, value)
+            sandbox.variables[name] = value
         Thread(target=server.serve_forever, args=[0.01]).start()
         try:
             yield server

@@ -76,6 +76,6 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 async def test_examples_run(page: str, sandbox: Sandbox) -> None:
     blocks = [upgraded(block, differences()) for block in manual()[page]]
     uses_sdk = any("import openai" in block.text for block in blocks)
-    with model_api() if uses_sdk else nullcontext():
+    with model_api(sandbox) if uses_sdk else nullcontext():
         for block in blocks:
             await sandbox.run(block)
