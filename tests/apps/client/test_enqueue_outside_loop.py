@@ -67,3 +67,11 @@ def test_blocking_calls_see_a_thread_local_scope(producer, monkeypatch):
     request.tenant = "acme"
     job = task.enqueue(1)
     assert producer.cancel_by_unique_key(task.draft(1)).id == job.id
+
+
+def test_returned_value_can_be_used_as_the_job(producer):
+    task = producer.task(note)
+    job, many = task.enqueue(1), task.enqueue_many([(2,), (3,)])
+    assert [each.id for each in many] == [many[0].id, many[len(many) - 1].id]
+    assert producer.cancel(job).state == "cancelled"
+    assert repr(job).startswith("Job")

@@ -5,7 +5,7 @@ Raising an error instead would break `asyncio.run(task.enqueue(…))`, which mak
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Callable, Coroutine, Generator, Iterator
 from functools import partial, update_wrapper
 from types import MethodType
 from typing import Any, TypeVar, cast
@@ -28,18 +28,26 @@ class _Method(partial[Any]):
 
     def __call__(self, task: Any, /, *args: Any, **kwargs: Any) -> Any:
         if running_loop() is None and task._client._serves_blocking_code():
-            return _Enqueued(getattr(task, f"{self.func.__name__}_sync")(*args, **kwargs))
+            result = getattr(task, f"{self.func.__name__}_sync")(*args, **kwargs)
+            return _EnqueuedMany(result) if isinstance(result, list) else _Enqueued(result)
         return self.func(task, *args, **kwargs)
 
 
 class _Enqueued(Coroutine[Any, Any, Any]):
-    """A coroutine whose work is done, so nobody has to await it. It has the job's attributes."""
+    """A coroutine whose work is done, so nobody has to await it. It stands in for its result."""
 
-    def __init__(self, result: object) -> None:
+    def __init__(self, result: Any) -> None:
         self._result = result
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._result, name)
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        return type(self._result)
+
+    def __repr__(self) -> str:
+        return repr(self._result)
 
     def __await__(self) -> Generator[Any, None, Any]:
         yield from ()
@@ -53,3 +61,14 @@ class _Enqueued(Coroutine[Any, Any, Any]):
 
     def close(self) -> None:
         pass
+
+
+class _EnqueuedMany(_Enqueued):
+    def __len__(self) -> int:
+        return len(self._result)
+
+    def __iter__(self) -> Iterator[Any]:
+        yield from self._result
+
+    def __getitem__(self, index: int | slice) -> Any:
+        return self._result[index]

@@ -113,8 +113,9 @@ async def test_cancellation_and_shutdown_kill_handlers_with_their_programs(
     await client.cancel(jobs[0].id)
     await gone(first)
     os.kill(int(second[0]), 0)  # raises if it has ended too
-    assert await client.shutdown(timeout=0) == 1
+    await client.shutdown(timeout=0)
     await gone(second)
+    assert (await client.get_job(jobs[1].id)).errors[-1]["kind"] == "Interrupted"
 
 
 async def test_shutdown_returns_jobs_that_wait_for_a_process(client: awa.AsyncClient) -> None:

@@ -338,7 +338,7 @@ def past_timeout(attempt: Attempt, message: str) -> AttemptResult:
     if task is not None and task.is_async:  # only its own thread makes it outlive the timeout
         attempt.await_own_thread()
         message += "; its retry and its concurrency key wait until Django's ORM has returned"
-    # The database makes a sequential key or a workflow wait for such a handler.
+    # The database makes a concurrency key or a workflow wait for such a handler.
     error = AttemptError(error=message, kind="TimeoutError", still_running=True)
     return without_secrets(attempt, ending._replace(error=error))
 
