@@ -18,6 +18,8 @@ STEPS = 10
 IDLE_S = 5
 SETTLE_S = 2
 DRAINS = 2
+# With more slots, a gather without a limit is claimed and completed in larger, cheaper batches.
+LIMIT_SLOTS = (100, 2_000)
 
 
 def _line(key: str, what: str, *limits: Limit, of: str = "", row: str = "workflows") -> Line:
@@ -35,11 +37,14 @@ LINES = (
         at_most(1.2, of="none"),
     ),
     _line("others", "drain of plain jobs, 100,000 sleeping workflows", at_least(0.97, of="none")),
-    _line(
-        "limit",
-        "CPU time of worker and server for a gather of 5,000 children with a limit of 50",
-        at_most(2, of="no limit"),
-        row="workflow-limit",
+    *(
+        _line(
+            f"limit-{slots}",
+            f"CPU time for a gather of 5,000 children with a limit of 50, {slots:,} slots",
+            at_most(2, of="no limit"),
+            row="workflow-limit",
+        )
+        for slots in LIMIT_SLOTS
     ),
     *(
         _line(key, what, at_most(12, of="1,000"), row="workflow-growth")
@@ -66,10 +71,14 @@ def measure_workflow_growth(testbed: Testbed) -> dict[str, Figure]:
 
 
 def measure_workflow_limit(testbed: Testbed) -> dict[str, Figure]:
-    """Compare the CPU time of a gather with a limit and without one."""
-    own = partial(_cpu_s, testbed, count=1, batch=testbed.scaled(5_000, 100))
-    seen = in_turns(testbed.rounds, {name: partial(own, name) for name in ("window", "fan_out")})
-    return {"workflows-limit": Figure(median(seen["window"]), "s", median(seen["fan_out"]))}
+    """Compare the CPU time of worker and server for a gather with a limit and without one."""
+    figures = {}
+    for slots in LIMIT_SLOTS:
+        own = partial(_cpu_s, testbed, count=1, batch=testbed.scaled(5_000, 100), concurrency=slots)
+        runs = {name: partial(own, name) for name in ("with_limit", "without_limit")}
+        seen = {name: median(times) for name, times in in_turns(testbed.rounds, runs).items()}
+        figures[f"workflows-limit-{slots}"] = Figure(seen["with_limit"], "s", seen["without_limit"])
+    return figures
 
 
 def _seconds(testbed: Testbed, system: System, command: str, **request: Any) -> float:

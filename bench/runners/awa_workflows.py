@@ -78,11 +78,14 @@ def _client(
     return client, {task.kind: task for task in tasks}
 
 
-async def _run(kind: str, request: protocol.Request) -> dict[str, Any]:
-    """Enqueue jobs for a running worker, and wait until their ends are recorded."""
+async def _run(kind: str, slots: int | None, request: protocol.Request) -> dict[str, Any]:
+    """Enqueue jobs for a running worker, and wait until their ends are recorded.
+
+    Without `slots`, the request's concurrency counts.
+    """
     counter = protocol.JobCounter(request.count)
     client, tasks = _client(request, counter)
-    await client.start([(request.queue, MAX_WORKERS)])
+    await client.start([(request.queue, slots or request.concurrency)])
     await asyncio.sleep(WARM_UP_S)
     watch = protocol.Stopwatch()
     calls = [(n if kind == "plain" else request.batch,) for n in range(request.count)]
@@ -101,6 +104,9 @@ async def _run(kind: str, request: protocol.Request) -> dict[str, Any]:
 
 
 COMMANDS: dict[str, Callable[[protocol.Request], Awaitable[dict[str, Any]]]] = {
-    kind: partial(_run, kind)
-    for kind in ("plain", "child_steps", "fan_out", "window", "branches", "loop", "sleepers")
+    kind: partial(_run, kind, MAX_WORKERS)
+    for kind in ("plain", "child_steps", "fan_out", "branches", "loop", "sleepers")
+} | {
+    "with_limit": partial(_run, "window", None),
+    "without_limit": partial(_run, "fan_out", None),
 }
