@@ -145,7 +145,7 @@ async def test_unexpected_error_in_the_finisher_loses_no_result(
     assert "weren't stored" not in caplog.text
 
 
-async def test_result_that_always_raises_an_error_fails_only_its_job(client, monkeypatch):
+async def test_result_that_always_raises_an_error_is_lost_alone(client, monkeypatch):
     monkeypatch.setattr(finisher, "UNEXPECTED_MAX_TRIES", 2)
     store = finisher.store_results
 
@@ -163,7 +163,10 @@ async def test_result_that_always_raises_an_error_fails_only_its_job(client, mon
     jobs = [await echo.enqueue(n) for n in range(1, 5)]
     await client.start([("default", 4)], roles=["worker"])
     states = [(await client.wait_job(job, timeout=20)).state for job in jobs]
-    assert states == ["completed", "completed", "failed", "completed"]
+    assert states == ["completed"] * 4
+    assert await client.result(jobs[3]) == 4
+    with pytest.raises(awa.AwaError, match="surprise"):
+        await client.result(jobs[2])
 
 
 async def test_unexpected_error_in_a_runner_ends_the_attempt_and_frees_its_slot(

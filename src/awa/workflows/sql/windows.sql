@@ -1,4 +1,4 @@
--- How awa.gather(…, limit=N) keeps at most N children under way, without replaying its workflow.
+-- How awa.gather(calls, limit=N) keeps at most N children under way, without replaying its workflow.
 --
 -- All children are inserted at once, so that searches, operations and erasures find them. Together
 -- they form a window with N places. A child keeps its place until it ends, also between attempts.
