@@ -158,14 +158,16 @@ class Sandbox:
         if "WORKFLOW_ID" in script:
             (workflow,) = await self._client.list_jobs("is:workflow -is:child", limit=1)
             script = script.replace("WORKFLOW_ID", str(workflow.id))
+        # The logs of background processes appear in the output of the test, except that uvicorn's
+        # log is the only sign of its start.
+        log = asyncio.subprocess.STDOUT if program == "uvicorn" else None
         return await asyncio.create_subprocess_exec(
             *("bash", "-euo", "pipefail", "-c", script),
             cwd=self._folder,
             env=self._environment(block),
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
-            # The logs of background processes appear in the output of the test.
-            stderr=None if block.verb == "background" else asyncio.subprocess.PIPE,
+            stderr=log if block.verb == "background" else asyncio.subprocess.PIPE,
         )
 
     def _environment(self, block: Block) -> dict[str, str]:

@@ -7,11 +7,16 @@ from awa.testing import drain
 
 
 @pytest.mark.parametrize(
-    ("deploy", "runs", "is_changed"),
-    [("before", ["audit"], False), ("instead", [], True), ("condition", ["is_allowed"], True)],
+    ("new_calls", "deploy", "runs", "is_changed"),
+    [
+        ("stop", "before", [], True),
+        ("run", "before", ["audit"], False),
+        ("run", "instead", [], True),
+        ("run", "condition", ["is_allowed"], True),
+    ],
 )
-async def test_new_call_starts_unless_the_dry_run_misses_a_recorded_call(
-    client, deploy, runs, is_changed
+async def test_new_call_starts_only_if_it_may_run_and_the_dry_run_reaches_the_recorded_calls(
+    client, new_calls, deploy, runs, is_changed
 ):
     version, ran = "old", []
 
@@ -23,7 +28,7 @@ async def test_new_call_starts_unless_the_dry_run_misses_a_recorded_call(
         awa.step.options(name=name) for name in ("charge", "audit", "is_allowed")
     )
 
-    @client.workflow
+    @client.workflow(new_calls=new_calls)
     async def deployed_order() -> None:
         if version in ("before", "instead"):
             await audit(note, "audit")
