@@ -92,7 +92,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a workflow is checked when its children have been examined",
-        (Rewrite(CHORES, "WHERE ended.action <> 'cancel'", "WHERE false"),),
+        (Rewrite(CHORES, "FROM ended\n        UNION", "FROM ended WHERE false\n        UNION"),),
         family_races.test_workflow_wakes_if_the_leader_retries_none_of_its_children,
     ),
     Mutation(
