@@ -323,6 +323,22 @@ def test_dict_is_accepted_if_its_handler_restores_the_types():
         prepare({"since": BERLIN}, {"kind": "greet"})
 
 
+@pytest.mark.parametrize(
+    ("hint", "value"),
+    [
+        (Decimal, Decimal("1.10")),
+        (timedelta, timedelta(1)),
+        (set[str], {"b", "a"}),
+        (bytes, b"text"),
+        (dict[int, int], {7: 20}),
+    ],
+)
+def test_dataclass_is_written_by_its_annotations(hint, value):
+    assert through_dataclass(hint, value) == value
+    with pytest.raises(awa.ValidationError, match=r"argument given .*annotate"):
+        through_dataclass(Any, value)
+
+
 @dataclass
 class Meeting:
     since: datetime

@@ -113,7 +113,7 @@ class Codec:
             for loss, hint in changed_values.confusions(values, read):
                 raise invalid_field("args", f"{self.name} would receive {loss}", hint=hint)
         if not _SETS.isdisjoint(map(type, values.values())):
-            text = _with_sorted_sets(values, text)
+            text = with_sorted_sets(values, text)
         changes = list(changed_values.named_changes({name: values[name] for name in passed}, read))
         for name, value in passed.items():
             if value is not values[name]:
@@ -179,7 +179,7 @@ def _without_check(hint: Any) -> Any:
     return Any if hint is Unannotated else hint
 
 
-def _with_sorted_sets(values: dict[str, Any], text: bytes) -> bytes:
+def with_sorted_sets(values: dict[str, Any], text: bytes) -> bytes:
     """Sort arguments that are sets. Their order differs between processes, unique keys must not."""
     stored = from_json(text)
     for name, items in stored.items():

@@ -34,11 +34,12 @@ from awa.core.errors import FieldProblem, ValidationError
 if TYPE_CHECKING:
     import pydantic
 
-    from awa.core.arguments import field_paths, known_keys, schemas, unset
+    from awa.core.arguments import call_json, field_paths, known_keys, schemas, unset
     from awa.core.arguments.details import restore, shape_of_details
     from awa.core.arguments.stable_types import check_of_class
 else:
     pydantic = lazy.module("pydantic")
+    call_json = lazy.module("awa.core.arguments.call_json")
     field_paths = lazy.module("awa.core.arguments.field_paths")
     known_keys = lazy.module("awa.core.arguments.known_keys")
     schemas = lazy.module("awa.core.arguments.schemas")
@@ -91,8 +92,28 @@ def _write(args: object) -> bytes:
     try:
         return json.dumps(args, _plain)
     except orjson.JSONEncodeError as problem:
+        if _is_dataclass(args) and (text := _as_annotated(args)) is not None:
+            return text
         reason = field_paths.explained(problem, args, partial(orjson.dumps, default=_plain))
         raise _unsupported(args, reason) from problem
+
+
+def _as_annotated(args: Any) -> bytes | None:
+    """Write a dataclass with types that orjson lacks, such as Decimal. None if pydantic can't."""
+    fields = _fields_of(args)
+    if any(isinstance(value, Iterator) for value in fields.values()):  # it may never end
+        return None
+    try:
+        text = _adapter(type(args)).dump_json(args, by_alias=True, warnings=False)
+        json.refuse_not_finite(args)
+    except (TypeError, ValueError, NameError, pydantic.PydanticUserError):
+        return None
+    return call_json.with_sorted_sets(fields, text)
+
+
+@per_class
+def _adapter(args_type: type[Any]) -> pydantic.TypeAdapter[Any]:
+    return schemas.adapter_of(args_type)
 
 
 class Encoded(NamedTuple):

@@ -81,6 +81,7 @@ def _type_named(name: str) -> JsonType:
     )
     if not isinstance(kind, type) or not (
         module in _VALUE_MODULES
+        or kind in (set, frozenset)
         or issubclass(kind, Enum | pydantic.BaseModel)
         or dataclasses.is_dataclass(kind)
     ):

@@ -1,9 +1,11 @@
 """A job completes whatever it returns, and its reader gets that value or an error."""
 
 import math
+import re
 from datetime import datetime
 from decimal import Decimal
-from typing import Any
+from typing import Any, NamedTuple
+from uuid import UUID
 from zoneinfo import ZoneInfo
 
 import pydantic
@@ -35,6 +37,7 @@ class Session(Payment):
 
 BERLIN = datetime(2027, 3, 27, 9, tzinfo=ZoneInfo("Europe/Berlin"))
 RESTORED = {"keys": {7: 20}, "decimal": {"price": Decimal("1.10")}, "zone": {"at": BERLIN}}
+RESTORED |= {"set": {"ids": {1, 2}}}
 UNSTORABLE = {"nan": {"mean": math.nan}, "secret": {"login": Login(password="hunter2")}}
 CHANGED = {"subclass": [Refund(amount=5, of_payment=1)]}
 VALUES = RESTORED | UNSTORABLE | CHANGED
@@ -115,6 +118,30 @@ async def test_result_of_a_workflow_follows_the_same_rules(client):
     await drain(client)
     for name, job in jobs.items():
         await check(flow, job, name)
+
+
+class Point(NamedTuple):
+    x: int
+
+
+@pytest.mark.parametrize(
+    ("hint", "value", "remedy"),
+    [
+        (float, Decimal("1.10"), "Decimal"),
+        (dict[str, float], {"price": Decimal("1.10")}, "Decimal"),
+        (str, UUID(int=7), "UUID"),
+        (Any, [Point(1)], "Point"),
+        (dict[str, int], {7: 20}, "dict[int, int]"),
+        (dict, {BERLIN.date(): Decimal(1)}, "dict[date, Decimal]"),
+    ],
+)
+async def test_annotation_that_changes_the_value_is_an_error(client, hint, value, remedy):
+    @client.task
+    def produce() -> hint:
+        return value
+
+    with eager(client), pytest.raises(awa.ValidationError, match=re.escape(f"such as {remedy}")):
+        await produce.result(await produce.enqueue())
 
 
 async def test_field_that_json_empties_is_an_error(client):

@@ -80,12 +80,15 @@ def encode_returned(
         return unstored(f"{problem}; {problem.hint}", metadata)
     if signature is None or (is_json and not is_child):
         return EncodedResult(text, None)
-    if (described := workflow_parts.ResultClasses.of(signature, value, text)) is None:
-        return EncodedResult(text, None)
-    # Private attributes may hold credentials, and only a replay depends on them.
-    details = {name: part for name, part in (described.details or {}).items() if name != "private"}
-    notes = {"classes": described.classes, "details": details}
-    return EncodedResult(text, ResultNotes(notes, described if is_child else None))
+    notes: dict[str, Any] = {}
+    if described := workflow_parts.ResultClasses.of(signature, value, text):
+        details = dict(described.details or {})
+        details.pop("private", None)  # they may hold credentials, and only a replay needs them
+        notes = {"classes": described.classes, "details": details}
+    if not is_json:
+        notes |= workflow_parts.notes_of_change(signature, value, read, notes)
+    for_workflow = described if is_child else None
+    return EncodedResult(text, ResultNotes(notes, for_workflow) if notes else None)
 
 
 def unstored(reason: str, metadata: Mapping[str, Any] | None) -> EncodedResult:

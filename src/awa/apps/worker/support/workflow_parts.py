@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from awa.workflows.running.store import DatabaseStore, Owner, RunnableStep, Store
     from awa.workflows.running.worker_store import WorkerStore
     from awa.workflows.service import advance, cancelled, losers, note_handlers_ended
+    from awa.workflows.values.job_results import notes_of_change
 else:
     __getattr__, __dir__ = lazy.exports(
         globals(),
@@ -31,6 +32,7 @@ else:
             "awa.workflows.running.store": ["DatabaseStore", "Owner", "RunnableStep", "Store"],
             "awa.workflows.running.worker_store": ["WorkerStore"],
             "awa.workflows.service": ["advance", "cancelled", "losers", "note_handlers_ended"],
+            "awa.workflows.values.job_results": ["notes_of_change"],
         },
     )
 
@@ -51,6 +53,7 @@ __all__ = [
     "cancelled",
     "losers",
     "note_handlers_ended",
+    "notes_of_change",
     "run_workflow",
     "watched",
 ]
