@@ -1,11 +1,14 @@
 """A workflow keeps its concurrency key until it ends."""
 
+import threading
+
 import pytest
 
 import awa
 from awa.testing import drain
 from tests.batch.kit import rows
 from tests.fixtures.engine import World
+from tests.fixtures.waiting import eventually
 from tests.rules import kit as rules
 from tests.workflows.shop import later, open_shop
 
@@ -265,3 +268,32 @@ async def test_workflow_that_has_begun_without_the_mark_shares_its_key(shop):
     await world.finish(await world.claim(), "snoozed", delay_s=0, metadata=unmarked)
     assert await rows(shop.conn, PERMITS) == []
     assert await shop.result(job.id) == "stored"
+
+
+async def test_cancelled_workflow_keeps_its_key_until_its_child_has_stopped(client, conn):
+    events, may_store = [], threading.Event()
+
+    @client.task
+    def store(version: int) -> None:
+        events.append(f"begin {version}")
+        may_store.wait(60)
+        events.append(f"end {version}")
+
+    @client.workflow(**KEY)
+    async def index(document: int, version: int) -> None:
+        await store.run(version)
+
+    async def is_parked(job):
+        return await rows(conn, f"SELECT FROM awa.parked_jobs WHERE job_id = {job.id}") != []
+
+    await client.start(["default"])
+    first, second = await index.enqueue(7, 1), await index.enqueue(7, 2)
+    await eventually(lambda: events)
+    await client.cancel(first.id)
+    assert await is_parked(second)
+
+    may_store.set()
+
+    await client.result(second, 60)
+    assert events == ["begin 1", "end 1", "begin 2", "end 2"]
+    assert await rows(conn, "SELECT job_id FROM awa.stopping_handlers") == []

@@ -91,7 +91,8 @@ SELECT awa.end_outlasting(ARRAY(
 -- name: hurry_chores
 -- Makes the chores due that wait for cancellations, for a test that doesn't wait for another pass.
 -- index: none; a test has few chores
-UPDATE awa.workflow_chores c SET due_at = c.added_at WHERE c.action IN ('abandon', 'compensate')
+UPDATE awa.workflow_chores c SET due_at = c.added_at
+ WHERE c.action IN ('abandon', 'compensate', 'release')
 
 
 -- name: advance

@@ -111,7 +111,7 @@ def about_line(job_id: int, situation: JobSituation) -> str | None:
     if stopping := line["handler_of"]:
         if stopping == job_id:
             return "Its last attempt has ended, but it can't start again until that handler stops."
-        return f"Its key waits for the handler of job {stopping}, which outlives its attempt."
+        return f"Its key waits for job {stopping}, whose handler or children outlive its attempt."
     if retried := line["retried"]:
         subject = "it" if retried == job_id else f"job {retried}"
         return (

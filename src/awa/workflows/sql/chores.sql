@@ -9,6 +9,7 @@
 --   wake        check a workflow when the time to undo a child's cancellation has passed
 --   compensate  enqueue the jobs of awa.on_cancel (on_cancel.sql)
 --   outlast     wait until a handler has stopped (outlast_handlers.sql)
+--   release     free a cancelled workflow's key when its children have stopped (the same file)
 --   delete      delete a journal (delete_journals.sql)
 --
 -- The first five go through their `children` in passes. `after` is the last id that the current
@@ -45,8 +46,9 @@ BEGIN
            array_agg(locked.id) FILTER (WHERE locked.action = 'compensate' AND locked.waits)
                AS undoable,
            array_agg(locked.id) FILTER (WHERE locked.action = 'outlast') AS outlasting,
-           array_agg(locked.id)
-               FILTER (WHERE locked.action NOT IN ('wake', 'delete', 'compensate', 'outlast'))
+           array_agg(locked.id) FILTER (WHERE locked.action = 'release') AS releases,
+           array_agg(locked.id) FILTER (
+               WHERE locked.action NOT IN ('wake', 'delete', 'compensate', 'outlast', 'release'))
                AS others INTO due
       FROM (SELECT chore.id, chore.action,
                    chore.is_undoable AND chore.added_at + undo > now_ AS waits
@@ -67,6 +69,9 @@ BEGIN
         PERFORM awa.expire_handler_waits(due.outlasting, now_);
     END IF;
     IF due.others IS NOT NULL THEN done := done + awa.do_child_chores(due.others, p_limit); END IF;
+    IF due.releases IS NOT NULL THEN
+        PERFORM awa.release_after_children(awa.postpone_blocked_compensations(due.releases));
+    END IF;
     IF due.undoable IS NOT NULL THEN
         UPDATE awa.workflow_chores chore SET due_at = chore.added_at + undo
          WHERE chore.id = ANY (due.undoable);

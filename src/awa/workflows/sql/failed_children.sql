@@ -109,6 +109,7 @@ BEGIN
     INSERT INTO awa.workflow_chores (workflow_id, action, is_undoable)
     SELECT DISTINCT entry.workflow_id, 'compensate', awa.is_undoable()
       FROM awa.cancel_jobs_of(workflows) entry;
+    PERFORM awa.outlast_children(workflows);
 END $$;
 
 -- Workers, operators, rules, callbacks and the leader all end jobs. One trigger covers them. The

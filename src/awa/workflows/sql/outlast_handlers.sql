@@ -15,6 +15,50 @@ LANGUAGE sql VOLATILE AS $$
      WHERE worker.state = 'alive' AND worker.releases_turns;
 $$;
 
+-- Makes cancelled workflows keep their permits until their children have stopped, so that a later
+-- version of the work can't overtake them. They take the place of a handler without a worker.
+-- index: workflow_chores (workflow_id, step_id); finished_jobs and concurrency_admissions primary
+--        keys
+-- bound: the given rows, and the permits of their keys
+CREATE OR REPLACE FUNCTION awa.outlast_children(p_workflows bigint[]) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    WITH kept AS (
+        INSERT INTO awa.stopping_handlers (key_hash, lane_seq, job_id, runtime_id, place)
+        SELECT awa.hash_of_key(permit.key), -permit.job_id, permit.job_id, awa.no_runtime(),
+               permit.place
+          FROM awa.finished_jobs workflow CROSS JOIN LATERAL (
+               SELECT permit.* FROM awa.concurrency_admissions permit
+                WHERE permit.key = workflow.concurrency_key AND permit.job_id = workflow.job_id
+                LIMIT 1) permit
+         WHERE workflow.job_id = ANY (p_workflows)
+           AND awa.keeps_key(workflow.metadata, workflow.attempt)
+           AND EXISTS (SELECT FROM awa.workflow_chores chore
+                        WHERE chore.workflow_id = workflow.job_id AND chore.action = 'cancel'
+                       OFFSET 0)
+        ON CONFLICT (key_hash, lane_seq) DO UPDATE SET place = excluded.place
+        RETURNING job_id
+    )
+    INSERT INTO awa.workflow_chores (workflow_id, action) SELECT kept.job_id, 'release' FROM kept;
+END $$;
+
+-- Frees the permits that awa.outlast_children has kept, and deletes these locked chores. A workflow
+-- that an undo has restored meanwhile gets its permit back.
+-- moves: available (parked) -> available
+-- index: the primary keys of workflow_chores and deferred_jobs; the indexes of awa.release_turns
+CREATE OR REPLACE FUNCTION awa.release_after_children(p_chores bigint[]) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    workflows constant bigint[] := ARRAY(
+        SELECT chore.workflow_id FROM awa.workflow_chores chore WHERE chore.id = ANY (p_chores));
+BEGIN
+    DELETE FROM awa.workflow_chores chore WHERE chore.id = ANY (p_chores);
+    PERFORM awa.retake_permits(ARRAY(SELECT deferred.job_id FROM awa.deferred_jobs deferred
+                                      WHERE deferred.job_id = ANY (workflows)
+                                        FOR UPDATE SKIP LOCKED));
+    PERFORM awa.release_turns(awa.no_runtime(), ARRAY(SELECT -id FROM unnest(workflows) id));
+END $$;
+
 -- Stops waiting for handlers: deletes the chores, and schedules a check of their jobs and of the
 -- parent workflows.
 -- index: the primary keys of workflow_chores, finished_jobs and workflow_steps

@@ -64,11 +64,18 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.hash_of_key(p_key text) RETURNS bigint LANGUAGE sql IMMUTABLE
     RETURN hashtextextended(p_key COLLATE "C", 0);
 
+-- Returns the runtime of a cancelled workflow in awa.stopping_handlers: see awa.outlast_children.
+CREATE OR REPLACE FUNCTION awa.no_runtime() RETURNS uuid LANGUAGE sql IMMUTABLE
+    RETURN '00000000-0000-0000-0000-000000000000'::uuid;
+
 -- The handlers that their keys wait for. After a shutdown, a process needs a moment to exit.
 CREATE OR REPLACE VIEW awa.awaited_handlers AS
 SELECT h.* FROM awa.stopping_handlers h
- WHERE (SELECT r.state = 'alive' OR r.state = 'stopped' AND r.ended_at > now() - interval '10 s'
-          FROM awa.runtimes r WHERE r.id = h.runtime_id);
+ WHERE coalesce(
+       (SELECT r.state = 'alive' OR r.state = 'stopped' AND r.ended_at > now() - interval '10 s'
+          FROM awa.runtimes r WHERE r.id = h.runtime_id),
+       (SELECT true FROM awa.workflow_chores c
+         WHERE c.workflow_id = h.job_id AND c.action = 'release' LIMIT 1));
 
 -- Returns a job whose attempt has ended, and whose handler the key still waits for.
 -- index: stopping_handlers primary key
