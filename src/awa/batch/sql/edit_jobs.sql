@@ -163,6 +163,9 @@ BEGIN
            SET kind = coalesce(e.kind, d.kind), args = coalesce(e.args, d.args),
                unique_key = e.unique_key, concurrency_key = e.concurrency_key,
                concurrency_limit = e.concurrency_limit,
+               -- A job that waits for a worker that knows its arguments may have one now.
+               run_at = CASE WHEN e.args IS NOT NULL AND d.unknown_until = d.run_at
+                             THEN least(d.run_at, clock_timestamp()) ELSE d.run_at END,
                has_turn = CASE WHEN d.concurrency_key = e.concurrency_key THEN d.has_turn END,
                -- An available row needs a key or a holder until the caller puts it into its lane.
                held_by = coalesce(d.held_by, CASE WHEN e.state = 'available'

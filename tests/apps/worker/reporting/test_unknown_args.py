@@ -170,6 +170,17 @@ async def test_repair_of_the_doctor_removes_a_nested_field(client, conn, databas
     assert await purge.result(job, 0) == 3
 
 
+async def test_repaired_job_starts_at_once(client, conn, monkeypatch):
+    monkeypatch.setattr("awa.apps.worker.attempts.unknown_kinds.DELAY_MIN_S", 300)
+    job = await client.insert({"account": 7, "gone": 1}, kind="purge")
+    client.task(as_function, kind="purge")
+    await client.start(["default"])
+    await eventually(lambda: run_query(conn, maintenance_tasks.unknown_kinds_query()))
+    await client.edit_job_args(job.id, remove=["gone"])
+    assert await run_query(conn, maintenance_tasks.unknown_kinds_query()) == []
+    assert (await client.wait_job(job, 20)).state == "completed"
+
+
 def test_misspelt_choice_is_refused():
     with pytest.raises(awa.ValidationError, match="unknown_args"):
         awa.AsyncClient(unknown_args="fail")

@@ -226,6 +226,7 @@ SELECT u.queue, u.kind, u.workers, u.knowing, w.jobs, w.since, w.argument
          FROM (SELECT d.errors FROM awa.deferred_jobs d
                 WHERE d.queue = u.queue AND d.kind = u.kind AND d.unknown_until = d.run_at
                 ORDER BY d.job_id LIMIT %(count_max)s) k) w
+ WHERE w.jobs > 0  -- the function has a newer snapshot than this statement
  ORDER BY u.queue, u.kind
 
 
