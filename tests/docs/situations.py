@@ -357,7 +357,8 @@ async def flood(client: awa.AsyncClient) -> None:
     """One tenant's import stands in front of the jobs of two others."""
     for tenant, number in (("acme", 488), ("globex", 8), ("initech", 4)):
         calls = [{"contact": n} for n in range(number)]
-        await client.insert_many(calls, kind="sync", queue="sync", metadata=_of_tenant(tenant))
+        labels: Any = {"tags": [f"tenant:{tenant}"], "metadata": _of_tenant(tenant)}
+        await client.insert_many(calls, kind="sync", queue="sync", **labels)
 
 
 async def flood_noticed(client: awa.AsyncClient) -> None:
