@@ -124,3 +124,15 @@ async def test_erasure_by_the_context_reports_the_schedule(conn, pool, client, r
     tenant = {"context_in": [{"path": "tenant", "values": ["acme"]}]}
     done = await operate(conn, await new_runner(conn, pool), "erase", {}, tenant)
     assert done["remains"]["schedule"] == {"count": 1, "names": ["first"]}
+
+
+async def test_another_tenant_cannot_replace_the_schedule(client, request_of):
+    await set_for_tenants(client, request_of, kind="report")
+    request_of.update(tenant="globex")
+    await client.set_cron_job("second", "@daily", {}, kind="report")
+
+    with pytest.raises(awa.Conflict, match="another scope"):
+        await client.set_cron_job("first", "@daily", {}, kind="report")
+
+    await client.trigger_cron_job("first")
+    assert await contexts(client) == [{"tenant": "acme"}]

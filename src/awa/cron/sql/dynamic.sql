@@ -34,7 +34,7 @@ END $$;
 --         them; the ticks of the stored times that were due then (null: not computed); bounds
 -- If the times change, the due ticks are enqueued here, because nobody could compute them later.
 -- A new end alone keeps the next tick. A call without a scope, such as an operator's, keeps the
--- stored scope.
+-- stored scope, and one with another scope is refused.
 CREATE OR REPLACE FUNCTION awa.set_schedule(
     p_name text, p_cron_expr text, p_every_s int, p_timezone text, p_missed text, p_jitter_s int,
     p_args text, p_options text, p_next timestamptz, p_seen_next timestamptz,
@@ -63,7 +63,12 @@ BEGIN
                                            IS DISTINCT FROM (p_seen_next, p_seen_declared)) THEN
         RETURN NULL;
     END IF;
-    IF awa.scope_of(new_options -> 'metadata') IS NULL
+    IF EXISTS (SELECT FROM jsonb_each(awa.scope_of(new_options -> 'metadata')) given
+                WHERE given.value <> awa.scope_of(stored.options -> 'metadata') -> given.key) THEN
+        RAISE EXCEPTION 'the schedule % belongs to another scope, such as another tenant',
+            quote_literal(p_name) USING ERRCODE = 'object_in_use',
+            HINT = 'give each tenant''s schedule a name of its own, or remove this one first';
+    ELSIF awa.scope_of(new_options -> 'metadata') IS NULL
        AND awa.scope_of(stored.options -> 'metadata') IS NOT NULL THEN
         new_options['metadata'] := coalesce(new_options -> 'metadata', '{}') || awa.only_keys(
             stored.options -> 'metadata', '{_awa_context,_awa_scope}');
