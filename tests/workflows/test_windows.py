@@ -261,6 +261,17 @@ async def test_waiting_child_says_why(shop):
     assert f"workflow {job} runs 2 calls" in wait["description"]
 
 
+@pytest.mark.parametrize("command", ["show", "list"])
+async def test_commands_show_no_due_time_for_a_waiting_child(shop, request, command):
+    await shop.started(shop.batch, 3)
+    last = await value(shop.conn, "SELECT max(id) FROM awa.jobs WHERE kind = 'charge'")
+    search = str(last) if command == "show" else f"id:{last}"
+
+    ran = await asyncio.to_thread(request.getfixturevalue("awa"), "job", command, search)
+
+    assert "in its turn" in ran.out
+
+
 @pytest.mark.parametrize("branches", [False, True])
 @pytest.mark.parametrize(("old", "new"), [(2, 4), (2, 1), (2, None), (None, 2)])
 async def test_open_gather_keeps_its_limit_after_a_deploy(shop, branches, old, new):

@@ -11,7 +11,7 @@ from rich.padding import Padding
 from rich.syntax import Syntax
 from rich.text import Text
 
-from awa import rules
+from awa import rules, workflows
 from awa.core.checks import check_priority, check_queue
 from awa.core.db.reading import omitting_large
 from awa.core.engine import change as engine
@@ -75,7 +75,7 @@ def job_line(job: Job[Any]) -> dict[str, Any]:
         "state": str(job.state),
         "priority": job.priority,
         "attempts": attempts(job, separator="/"),
-        "run_at": short_time(job.run_at),
+        "run_at": "in its turn" if workflows.awaits_turn(document) else short_time(job.run_at),
         "tags": list(document["tags"]),
         "args": brief(document["args"]),
     }
@@ -86,6 +86,8 @@ def job_page(job: Job[Any], unique: UniqueKey | None = None, **more: str) -> Ren
     document = {**more, **job_document(job)}
     if unique is not None:
         document["unique"] = f"by {', '.join(unique['by'])}; {unique['description']}"
+    if workflows.awaits_turn(document):
+        document["run_at"] = "in its turn, within the limit of its workflow's gather"
     args = document.pop("args")
     errors = document.pop("errors")
     document["id"] = str(document["id"])
