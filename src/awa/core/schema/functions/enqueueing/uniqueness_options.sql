@@ -70,7 +70,7 @@ LANGUAGE sql IMMUTABLE
 -- Confines the result of awa.unique_recipe to the scope with this digest.
 CREATE OR REPLACE FUNCTION awa.scoped_recipe(p_recipe bytea, p_digest bytea) RETURNS bytea
 LANGUAGE sql IMMUTABLE
-    RETURN CASE WHEN p_digest = '' THEN p_recipe
+    RETURN CASE WHEN length(p_digest) = 0 THEN p_recipe
                 ELSE overlay(p_recipe PLACING sha256(substr(p_recipe, 3, 32) || p_digest) FROM 3)
                      || p_digest END;
 
