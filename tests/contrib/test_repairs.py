@@ -46,14 +46,18 @@ SCENES = {
         "add": Scene({"set": {"@dry_run": True}}, [("send", CALL | {"dry_run": True})] * 2),
         "rename": Scene(
             {"rename": {"@order": "@pk"}},
-            [("send", {"pk": 7, "note": "hi"})] * 2,
-            {"send": "pk, note"},
+            [("send", {"pk": 7, "note": "hi", "dry_run": False})] * 2,
+            {"send": "pk, note, dry_run=False"},
         ),
         "remove first": Scene(
-            {"remove": ["@order"]}, [("send", {"note": "hi"})] * 2, {"send": "note"}
+            {"remove": ["@order"]},
+            [("send", {"note": "hi", "dry_run": False})] * 2,
+            {"send": "note, dry_run=False"},
         ),
         "remove last": Scene(
-            {"remove": ["@note"]}, [("send", {"order": 7})] * 2, {"send": "order"}
+            {"remove": ["@note"]},
+            [("send", {"order": 7, "dry_run": False})] * 2,
+            {"send": "order, dry_run=False"},
         ),
         "remove required": Scene(
             {"remove": ["@order"]}, [], warning="requires the argument @order, so 2 jobs would fail"

@@ -148,8 +148,9 @@ class World:
 
     async def replay_once(self, workflow, *, is_probed=False):
         job = SimpleNamespace(
-            id=1, kind="flow", tags=(), metadata={}, context={}, progress=None, args={"world": self}
+            id=1, kind="flow", tags=(), metadata={}, context={}, progress=None, priority=2
         )
+        job.args = {"world": self}
         handler, self.replays = workflow._task.handler, self.replays + 1
         options = {"host": self, "is_probed": is_probed}
         self.replay = Replay(

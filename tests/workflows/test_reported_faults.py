@@ -101,7 +101,7 @@ async def test_state_outlives_the_retention_of_children_and_results(client, conn
 
 
 async def test_waiting_parents_do_not_starve_their_children_of_the_only_slot(client):
-    @client.workflow(concurrency_key="one")
+    @client.workflow
     async def tree(depth: int) -> int:
         return 1 + sum(await awa.gather(tree.run(depth - 1) for _ in range(2 if depth else 0)))
 

@@ -264,3 +264,19 @@ async def test_unique_on_completed_without_a_declared_scope_compares_the_whole_c
     await testing.drain(client, "default")
     leaves = await client.list_jobs(queue="leaves")
     assert sorted(job.context["tenant"] for job in leaves) == ["acme", "globex"]
+
+
+@pytest.mark.parametrize(("op_kind", "spec"), [("rerun", {}), ("move_queue", {"queue": "slow"})])
+async def test_copied_and_moved_jobs_keep_their_scope(client, op_kind, spec):
+    task = task_of(client, unique_opts=IGNORE)
+    for tenant in ("acme", "globex"):
+        await as_tenant(tenant, task.enqueue, 1)
+    if op_kind == "rerun":
+        await testing.drain(client)
+    await client.start(roles=["maintenance"])
+
+    assert (await operate(client, op_kind, spec))["processed"] == 2
+
+    waiting = {job.context["tenant"]: job.id for job in await client.list_jobs(state="available")}
+    assert waiting.keys() == {"acme", "globex"}
+    assert (await as_tenant("initech", task.enqueue, 1)).id not in waiting.values()
