@@ -1294,9 +1294,12 @@ CREATE VIEW awa.awaited_handlers AS
     delays_job,
     place
    FROM awa.stopping_handlers h
-  WHERE ( SELECT ((r.state = 'alive'::text) OR ((r.state = 'stopped'::text) AND (r.ended_at > (now() - '00:00:10'::interval))))
+  WHERE COALESCE(( SELECT ((r.state = 'alive'::text) OR ((r.state = 'stopped'::text) AND (r.ended_at > (now() - '00:00:10'::interval))))
            FROM awa.runtimes r
-          WHERE (r.id = h.runtime_id));
+          WHERE (r.id = h.runtime_id)), ( SELECT true
+           FROM awa.workflow_chores c
+          WHERE ((c.workflow_id = h.job_id) AND (c.action = 'release'::text))
+         LIMIT 1));
 CREATE TABLE awa.workflow_values (
     workflow_id bigint NOT NULL,
     step_id bigint NOT NULL,

@@ -150,6 +150,13 @@ async def test_job_fails_if_on_completed_raises(client: awa.AsyncClient) -> None
     assert re.match("on_completed .*'price'", order.errors[0]["error"])
 
 
+async def test_refused_follow_up_does_not_repeat_the_handler(client: awa.AsyncClient) -> None:
+    async def handler(_job: awa.Job[Order]) -> None: ...
+
+    (order,) = await run(client, handler, max_attempts=3, on_completed=lambda _job: {"n": 1})
+    assert (order.state, order.attempt) == ("failed", 1)
+
+
 async def test_job_keeps_its_own_error_if_on_failed_raises(client: awa.AsyncClient) -> None:
     async def handler(_job: awa.Job[Order]) -> None:
         raise awa.TerminalError("sold out")

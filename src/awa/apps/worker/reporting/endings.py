@@ -9,7 +9,7 @@ from awa.apps.worker.attempts.attempt import Attempt
 from awa.apps.worker.attempts.interruptions import shutdown_notes
 from awa.apps.worker.attempts.results import RETURNED, AttemptResult
 from awa.apps.worker.reporting.failures import Failure
-from awa.apps.worker.running.execution import is_final
+from awa.apps.worker.running.execution import is_final, outcome_after
 from awa.apps.worker.running.thread_calls import attempts_with_calls
 from awa.core.db import run
 from awa.core.db.run import Connection
@@ -52,12 +52,12 @@ def as_ascii(error: AttemptError) -> AttemptError:
 
 
 def without_followers(attempt: Attempt, ending: AttemptResult, problem: Exception) -> AttemptResult:
-    """Return a retry instead of the completion, because the follow-ups can't be stored."""
+    """Return a failure instead of the completion, because the follow-ups can't be stored."""
     attempt.set_followers(None)
     if ending.outcome not in {"completed", "waiting"}:
         return ending
     sentence = f"the follow-ups could not be stored: {problem}"
-    return AttemptResult("retried", error={"error": sentence, "kind": UNSTORABLE})
+    return AttemptResult(outcome_after(problem), error={"error": sentence, "kind": UNSTORABLE})
 
 
 def split_into_calls(batch: list[Attempt]) -> list[list[Attempt]]:

@@ -235,8 +235,7 @@ def _completed(attempt: Attempt, task: Task[Any] | None, value: object) -> Attem
 def _with_follow_ups(
     attempt: Attempt, task: Task[Any], job: Job[Any], ending: AttemptResult
 ) -> AttemptResult:
-    """Add the follow-ups of the task. If they can't be built, the attempt isn't completed but
-    retried.
+    """Add the follow-ups of the task. If they can't be built, the attempt fails.
 
     A job that starts to wait for a callback gets the follow-ups for both results, because responses
     are processed without the task.
@@ -257,7 +256,7 @@ def _with_follow_ups(
                 if waits
                 else "on_completed failed"
             )
-            ending = _failed(problem, message=f"{summary}: {text_of(problem)}")
+            ending = _failed(problem, outcome_after(problem), f"{summary}: {text_of(problem)}")
     if task.on_failed is not None and (ending.outcome == "waiting" or is_final(attempt, ending)):
         try:
             if_failed = follow_ups_from(task.on_failed, job, attempt.tasks)
@@ -268,6 +267,11 @@ def _with_follow_ups(
                 "on_failed of %s failed for job %d, so it has no follow-ups", row.kind, row.job_id
             )
     return ending
+
+
+def outcome_after(problem: Exception) -> AttemptOutcome:
+    """Return the outcome after a failed follow-up. A refusal would only repeat the done work."""
+    return "failed" if isinstance(problem, ValidationError) else "retried"
 
 
 def is_final(attempt: Attempt, ending: AttemptResult) -> bool:
