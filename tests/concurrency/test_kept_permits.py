@@ -102,7 +102,7 @@ async def test_operators_see_the_handler_that_jobs_wait_for(stage):
     first, second, _ = await worker.enqueue_keyed(3)
     await interrupt(worker)
     situation = await live_status.read(worker.conn, second, with_stack=False)
-    assert f"waits for the handler of job {first}" in live_status.about_line(second, situation)
+    assert f"waits for job {first}" in live_status.about_line(second, situation)
     await worker.conn.execute("UPDATE awa.stopping_handlers SET ended_at = '2000-01-01'")
     findings = await examine(worker.conn, stale_after_s=600)
     (finding,) = (one for one in findings if one.code == "key_awaits_handler")

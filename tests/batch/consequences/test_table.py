@@ -30,7 +30,7 @@ WORK = {"kind": "work"}
 # These aren't in a job's metadata: attributes of Python objects, and markers inside values.
 NOT_METADATA = (
     "cursors error event fields nul omitted original report reported signature stand_in stored type"
-    " backend backends cursor_class handle nested opened pools scope thread"
+    " backend backends cursor_class handle nested opened pools thread"
 )
 
 

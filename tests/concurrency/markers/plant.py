@@ -168,7 +168,11 @@ async def _operate(client, planted):
         args("old-args"),
         kind="upload",
         queue="idle",
-        metadata={"cookie": secret("metadata"), "_awa_context": {"token": secret("context")}},
+        metadata={
+            "cookie": secret("metadata"),
+            "_awa_context": {"token": secret("context")},
+            "_awa_scope": ["token"],
+        },
         unique_opts={"key": secret("unique-key")},
         concurrency_key=secret("removed-key"),
         sequential=True,
