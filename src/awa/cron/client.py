@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import AbstractAsyncContextManager
+from dataclasses import replace
 from datetime import datetime, timedelta, tzinfo
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Unpack
@@ -15,6 +16,7 @@ from awa.core.job import Job
 from awa.core.options import JobOptions
 from awa.core.support.caller import warn
 from awa.core.tasks.draft_connections import FOR_SCHEDULES, refuse_unused
+from awa.core.tasks.prepare import NewJob
 from awa.cron.schedule import Missed, Schedule, make_schedule
 from awa.toolkit.client import ClientBase
 
@@ -121,9 +123,15 @@ class CronMethods(ClientBase):
         for pitfall in schedule.pitfalls():
             warn(UserWarning(f"the schedule {name!r} ({cron_expr}): {pitfall}"))
         self._warn_if_started(f"the schedule {name!r}")
-        self.schedules[name] = dynamic.with_published_options(
-            schedule, job_args, options, self.tasks
-        )
+        self.schedules[name] = self._with_published(schedule, job_args, options)
+
+    def _with_published(self, schedule: Schedule, args: object, options: JobOptions) -> Schedule:
+        """Return a schedule whose job gets the published options when it is stored."""
+
+        async def complete_job(conn: Connection, job: NewJob) -> NewJob:
+            return await dynamic.with_published_options(conn, job, args, options, self.tasks)
+
+        return replace(schedule, complete_job=complete_job)
 
     async def set_cron_job(
         self,
@@ -207,7 +215,7 @@ class CronMethods(ClientBase):
             raise dynamic.declared_in_code(name, self.app)
         for pitfall in schedule.pitfalls():
             warn(UserWarning(f"the expression {cron_expr!r} of a schedule: {pitfall}"))
-        schedule = dynamic.with_published_options(schedule, args, options, self.tasks)
+        schedule = self._with_published(schedule, args, options)
         if connection is None:
             refuse_unused([args], FOR_SCHEDULES)
             return await self._place_schedule(schedule, key, database)

@@ -60,17 +60,13 @@ async def store(conn: Connection, schedule: Schedule, *, is_moved: bool = False)
     raise Conflict(f"others keep changing the schedule {schedule.name!r}", hint="set it again")
 
 
-def with_published_options(
-    schedule: Schedule, args: object, options: JobOptions, tasks: Tasks
-) -> Schedule:
-    """Return a schedule that gets its task's published options, if `tasks` lacks the task."""
+async def with_published_options(
+    conn: Connection, job: NewJob, args: object, options: JobOptions, tasks: Tasks
+) -> NewJob:
+    """Return a schedule's job with its task's published options, if `tasks` lacks the task."""
     given = check_options(options)
-
-    async def complete_job(conn: Connection, job: NewJob) -> NewJob:
-        published = await published_for(conn, [args], given, tasks)
-        return published.complete(job, args, given, tasks)
-
-    return replace(schedule, complete_job=complete_job)
+    published = await published_for(conn, [args], given, tasks)
+    return published.complete(job, args, given, tasks)
 
 
 @takes_target()

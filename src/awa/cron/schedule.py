@@ -8,14 +8,13 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from functools import partial
-from typing import Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
 
 from awa.core import context
 from awa.core.checks import check_member, check_queue
-from awa.core.db.run import Connection
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, invalid_fields
 from awa.core.job import ENQUEUED_BY_KEY
 from awa.core.logs import Log
@@ -26,6 +25,9 @@ from awa.core.units.formatting import quantity
 from awa.core.units.times import InvalidTime, read_time
 from awa.cron.expression import BOTH_DAYS, interval_parts, interval_s, is_timezone, read_expression
 from awa.cron.pitfalls import long_step, pitfalls
+
+if TYPE_CHECKING:
+    from awa.core.db.run import Connection
 from awa.cron.ticks import EPOCH, UNBOUNDED, Bounds, next_tick
 
 # The value of `app` for dynamic schedules, which no program declares.
