@@ -4,7 +4,9 @@ from typing import Any
 
 import pytest
 
+from awa.core.db import run
 from awa.core.engine.maintaining import maintenance_tasks
+from awa.dead_letters import service as dead_letters
 from awa.jobs import timeline
 from awa.jobs.read import detail
 from tests.fixtures.engine import World
@@ -124,3 +126,36 @@ async def test_duration_of_an_attempt_does_not_read_as_its_delay(world: World, c
     await claim_and(world, "retried", delay_s=3600.0, error={"error": "down", "kind": "E"})
     page = await console.get(f"/jobs/{job_id}")
     assert page.says("will be retried (the attempt took")
+
+
+@pytest.mark.parametrize("pruned", [0, 1, 2, 3])
+async def test_errors_survive_a_reset_of_the_attempts(world: World, pruned: int) -> None:
+    await dead_letters.enable(world.conn, "default", True)
+    (job_id,) = await world.enqueue(max_attempts=1)
+    for message in ("first", "second", "third"):
+        await dead_letters.retry_letters(world.conn, [job_id])
+        await claim_and(world, "failed", error={"error": message, "kind": "E"})
+    entries = await run.rows(world.conn, "awa.job_stations", {"id": job_id, "max_rows": 10})
+    events = timeline.events(await world.job(job_id), entries[pruned:], [])
+    assert [event["error"] for event in events if event["error"]] == ["first", "second", "third"]
+
+
+@pytest.mark.parametrize("is_pruned", [False, True])
+async def test_each_cancellation_keeps_its_reason(world: World, is_pruned: bool) -> None:
+    (job_id,) = await world.enqueue()
+    for reason in ("first", "second"):
+        await world.cancel([job_id], reason)
+        await world.retry([job_id])
+    entries = await run.rows(world.conn, "awa.job_stations", {"id": job_id, "max_rows": 10})
+    events = timeline.events(await world.job(job_id), [] if is_pruned else entries, [])
+    reasons = [event["error"] for event in events if event["what"] == "cancelled"]
+    assert reasons == ["first", "second"]
+
+
+async def test_snooze_does_not_take_the_error_of_an_earlier_run(world: World) -> None:
+    (job_id,) = await world.enqueue()
+    lost = {"error": "lost", "kind": "RuntimeLost", "counts": False}
+    for end in ({"error": lost}, {}):
+        await claim_and(world, "snoozed", delay_s=0.0, **end)
+        await world.promote()
+    assert await errors_in_history(world, job_id) == [("attempt_failed", "lost")]

@@ -16,6 +16,13 @@
 SELECT count(*) AS letters FROM awa.dlq_entries d WHERE {selected}
 
 
+-- name: exists
+-- Returns whether a job is a dead letter.
+-- index: dlq_entries primary key
+-- params: id
+SELECT EXISTS (SELECT FROM awa.dlq_entries d WHERE d.job_id = %(id)s)
+
+
 -- name: depth
 -- Returns the number of dead letters by queue, and the time of the oldest.
 -- index: dlq_entries (queue, dlq_at); queue_meta whole

@@ -156,6 +156,11 @@ async def count(conn: Connection, chosen: DeadLetterFilter) -> int:
     return int(row["letters"])
 
 
+async def is_dead_letter(conn: Connection, job_id: int) -> bool:
+    """Return whether a job is a dead letter."""
+    return bool(await run.value(conn, "dead_letters/exists", {"id": check_job_id(job_id)}))
+
+
 async def count_to_change(conn: Connection, chosen: DeadLetterFilter) -> int:
     """Return how many dead letters a retry or a purge would select. Raises TooSlow.
 

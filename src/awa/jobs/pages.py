@@ -11,7 +11,7 @@ from urllib.parse import parse_qs
 from fastapi import APIRouter, Request, Response
 from fastapi.responses import JSONResponse
 
-from awa import batch, callbacks, rules, workflows
+from awa import batch, callbacks, dead_letters, rules, workflows
 from awa.core.checks import PRIORITY_FIRST, PRIORITY_LAST
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
@@ -379,7 +379,9 @@ async def retry(request: Request, conn: Connection, job_id: int, form: Form) -> 
         action = url_for(request, "/jobs/{}/retry", job_id)
         return render(request, "confirm_retry.html", job_id=job_id, warning=warning, action=action)
     warnings: list[str] = []
-    job = await jobs.retry_job(conn, job_id, actor=actor_of(request).name, warn=warnings.extend)
+    is_dead_letter = await dead_letters.is_dead_letter(conn, job_id)
+    retry_job = dead_letters.retry_one if is_dead_letter else jobs.retry_job
+    job = await retry_job(conn, job_id, actor=actor_of(request).name, warn=warnings.extend)
     return "\n".join([f"Job {job_id} is back in the queue {job.queue}.", *warnings])
 
 
@@ -458,6 +460,7 @@ async def _job_page(
         rule = await rules.holding(conn, job_id) if job["state"] in WAITING_STATES else None
         wait = await live_status.wait_of(conn, job)
         same_cause = await _same_cause(conn, job)
+        is_dead_letter = await dead_letters.is_dead_letter(conn, job_id)
         stack = await live_status.stack_of(conn, job)
         workflow = await workflows.of_job(conn, job, cursor=steps, mask=mask_of(request))
         children = [step["children"] for step in workflow["steps"]] if workflow else []
@@ -484,6 +487,7 @@ async def _job_page(
         priorities=PRIORITIES,
         thread_goes_on=batch.THREAD_GOES_ON,
         same_cause=same_cause,
+        is_dead_letter=is_dead_letter,
         last_error=_last_error(job),
         unknown_kind=_unknown_kind(job),
         waits_for=next((callback for callback in detail["callbacks"] if callback["waits"]), None),

@@ -4,8 +4,9 @@ operations.
 Old entries are deleted with their ring slot, so the middle of a long history may be missing.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
-from datetime import datetime
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
+from operator import itemgetter
 from typing import Any, Final, TypedDict, cast
 from uuid import UUID
 
@@ -46,6 +47,8 @@ _ITEM_TEXTS: Final[Mapping[str, str]] = {
 }
 # The kinds of error that give the reason why a job was cancelled.
 _CANCELLATIONS: Final = ("Cancelled", "Expired")
+# An error and the end of its lane entry can read the clock at different moments.
+_CLOCK_SLACK: Final = timedelta(seconds=1)
 
 # The symbols of timeline entries.
 MARKS: Final = {
@@ -96,21 +99,21 @@ def events(
     """Return the events of a job, oldest first. A planned one (`future`) comes last."""
     history = [_enqueued(job, lane_entries)]
     errors = [error for error in job["errors"] if isinstance(error, dict)]
-    listed_attempts: set[Any] = set()
+    unlisted = errors.copy()  # the events below remove the errors that they show
     around = zip([None, *lane_entries], lane_entries, [*lane_entries[1:], None], strict=False)
     for before, entry, after in around:
-        happened = list(_of_lane_entry(entry, errors, listed_attempts, before, after))
+        happened = list(_of_lane_entry(entry, errors, unlisted, before, after))
         if WORKFLOW_KEY in job["metadata"] and happened and happened[-1]["what"] == "snoozed":
             happened[-1]["text"] = "Started to wait"
             if before is not None:  # a workflow replays after each wait, which its steps show
                 happened.clear()
         history += happened
-    history += _old_errors(errors, listed_attempts)
     history += _of_interruptions(job["metadata"])
     history += _of_operations(operations)
     history += _of_callbacks(callbacks)
     history += map(_of_change, changes)
-    _add_end(job, history)
+    _add_end(job, history, unlisted)
+    history += _of_errors(unlisted)
     history.sort(key=lambda event: event["at"])
     return history + list(_planned(job))
 
@@ -142,7 +145,7 @@ def _enqueued(job: Row, lane_entries: Sequence[Row]) -> Event:
 def _of_lane_entry(
     entry: Row,
     errors: Sequence[Row],
-    listed_attempts: set[Any],
+    unlisted: list[Row],
     before: Row | None,
     after: Row | None,
 ) -> Iterator[Event]:
@@ -159,7 +162,10 @@ def _of_lane_entry(
         at = entry["dead_at"]
         if entry["dead_reason"] == "moved" and after is not None:
             at = min(at, after["ready_at"])  # written by the same statement, a moment earlier
-        yield _event(at, event_type, text.format(**place))
+        reason = None
+        if event_type == "cancelled":
+            reason = _take(unlisted, filter(_is_cancellation, unlisted), at - _CLOCK_SLACK, at)
+        yield _event(at, event_type, text.format(**place), **_error_fields(reason))
     if entry["claimed_at"] is None:
         return
     attempt = entry["attempt"] + 1
@@ -168,68 +174,95 @@ def _of_lane_entry(
     by = {"attempt": attempt, "runtime_id": entry["runtime_id"]}
     yield _event(entry["claimed_at"], "claimed", f"Attempt {attempt} claimed by {worker}", **by)
     if entry["outcome"] is not None:
-        listed_attempts.add(attempt)
-        event_type, text, error = _attempt_end(entry, attempt, errors)
+        event_type, text, error = _attempt_end(entry, attempt, errors, unlisted)
         took_s = max(0.0, (entry["closed_at"] - entry["claimed_at"]).total_seconds())
         yield _event(
             entry["closed_at"], event_type, text, duration_s=took_s, **by, **_error_fields(error)
         )
 
 
-def _attempt_end(entry: Row, attempt: int, errors: Sequence[Row]) -> tuple[str, str, Row | None]:
+def _attempt_end(
+    entry: Row, attempt: int, errors: Sequence[Row], unlisted: list[Row]
+) -> tuple[str, str, Row | None]:
     """Return the type and the text of the event that ends an attempt, and the error to show."""
     outcome = entry["outcome"]
-    error = _error_of(entry, attempt, errors)
+    error = None
+    if outcome in {"retried", "failed", "cancelled", "snoozed"}:
+        candidates = [
+            candidate
+            for candidate in unlisted
+            if candidate.get("attempt") == attempt
+            and (outcome in {"failed", "cancelled"} or not _is_cancellation(candidate))
+        ]
+        if (
+            outcome == "snoozed"
+        ):  # most snoozes have no error, and the next attempt has their number
+            candidates = [one for one in candidates if not _is_after(one, entry["closed_at"])]
+        error = _take(unlisted, candidates, entry["claimed_at"], entry["closed_at"])
     # Several ends that use no attempt are stored as a snooze. The errors tell them apart.
     if outcome == "snoozed":
-        is_uncounted = error.get("counts") is False
-        if is_of_unknown_kind(error):
-            return "returned", _why_returned(error), error if is_uncounted else None
-        if is_uncounted:
+        # Repeated returns by workers that don't know the kind share one error.
+        cause = error or _last_failure(errors, attempt)
+        if is_of_unknown_kind(cause):
+            return "returned", _why_returned(cause), error if cause.get("counts") is False else None
+        if error and error.get("counts") is False:
             return "attempt_failed", f"Attempt {attempt} lost its worker", error
-        if _moment(error.get("at")) == entry["closed_at"]:
+        if error:
             return "attempt_failed", "Failed under a circuit breaker, which uses no attempt", error
-        if _suspicion(_failures(errors).get(attempt - 1)):
+        if _suspicion(_last_failure(errors, attempt - 1)):
             text = "Snoozed, or put off until its turn among the suspects of a crash"
             return "snoozed", text, None
     event_type, template = _ENDS[outcome]
-    has_error = outcome in {"retried", "failed", "cancelled"}
-    return event_type, template.format(attempt=attempt), error if has_error else None
+    return event_type, template.format(attempt=attempt), error
 
 
-def _error_of(entry: Row, attempt: int, errors: Sequence[Row]) -> Row:
-    """Return the error with which an attempt ended.
+def _take(
+    unlisted: list[Row], candidates: Iterable[Row], start: datetime, end: datetime
+) -> Row | None:
+    """Remove and return the error of a period that is closest to its end.
 
-    Its number alone doesn't decide: a later cancellation has the same one, as do the ends that use
-    no attempt.
+    The number of an attempt doesn't identify its error: the retry of a dead letter restarts the
+    count, and cancellations and ends that use no attempt repeat a number.
     """
-    candidates = [error for error in errors if error.get("attempt") == attempt]
-    for error in candidates:
-        if _moment(error.get("at")) == entry["closed_at"]:
-            return error
-    if entry["outcome"] == "cancelled" and candidates:
-        return candidates[-1]
-    return _failures(candidates).get(attempt, {})
+    distances = [
+        (abs(at - end), error)
+        for error in candidates
+        if start <= (at := _moment(error.get("at")) or end) <= end + _CLOCK_SLACK
+    ]
+    if not distances:
+        return None
+    _, closest = min(distances, key=itemgetter(0))
+    unlisted.remove(closest)
+    return closest
 
 
-def _failures(errors: Sequence[Row]) -> dict[Any, Row]:
-    """Return the last error of each attempt, without the reasons of cancellations."""
-    return {
-        error.get("attempt"): error for error in errors if error.get("kind") not in _CANCELLATIONS
-    }
+def _is_after(error: Row, moment: datetime) -> bool:
+    at = _moment(error.get("at"))
+    return at is None or at > moment
 
 
-def _old_errors(errors: Sequence[Row], listed_attempts: set[Any]) -> Iterator[Event]:
-    """Return failed attempts whose lane entry was deleted, from the job's errors."""
-    for attempt, error in _failures(errors).items():
-        at = _moment(error.get("at"))
-        if attempt in listed_attempts or at is None:
+def _is_cancellation(error: Row) -> bool:
+    return error.get("kind") in _CANCELLATIONS
+
+
+def _last_failure(errors: Sequence[Row], attempt: int) -> Row:
+    """Return the last error of an attempt that isn't the reason for a cancellation."""
+    failures = (error for error in reversed(errors) if not _is_cancellation(error))
+    return next((error for error in failures if error.get("attempt") == attempt), {})
+
+
+def _of_errors(unlisted: Sequence[Row]) -> Iterator[Event]:
+    """Return an event for each error that has no lane entry, or whose entry was deleted."""
+    for error in unlisted:
+        if (at := _moment(error.get("at"))) is None:
             continue
-        event_type = "attempt_failed"
-        text = f"Attempt {attempt} failed"
-        if is_of_unknown_kind(error):
-            event_type = "returned"
-            text = _why_returned(error)
+        attempt = error.get("attempt")
+        if _is_cancellation(error):
+            event_type, text = "cancelled", error["kind"]
+        elif is_of_unknown_kind(error):
+            event_type, text = "returned", _why_returned(error)
+        else:
+            event_type, text = "attempt_failed", f"Attempt {attempt} failed"
         yield _event(at, event_type, text, attempt=attempt, **_error_fields(error))
 
 
@@ -272,7 +305,7 @@ def _of_callbacks(callbacks: Sequence[Mapping[str, Any]]) -> Iterator[Event]:
         yield _event(callback["resolved_at"], "answered", text, attempt=callback["attempt"])
 
 
-def _add_end(job: Row, history: list[Event]) -> None:
+def _add_end(job: Row, history: list[Event], unlisted: list[Row]) -> None:
     """Add the end of the job with its reason, as far as its lane entry doesn't show them."""
     state = job["state"]
     if job["finalized_at"] is None:
@@ -288,6 +321,11 @@ def _add_end(job: Row, history: list[Event]) -> None:
         history.append(end)
     elif runs[-1]["error"] is None:
         runs[-1].update(cast("Event", error))
+    else:
+        return
+    # A job that was cancelled without a reason ends with the error of an earlier attempt.
+    if error and last in unlisted and (state == "failed" or _is_cancellation(last)):
+        unlisted.remove(last)
 
 
 def _suspicion(error: object) -> str:
