@@ -32,7 +32,10 @@ def test_preview_prints_a_short_command_and_writes_the_unmatched_values(awa: Awa
     assert "Read 102 values from column 1, `order_id`." in ran.out
     assert "No job for 101 values" in ran.out
     assert not re.search(r"\bx50\b", ran.out)  # the plan token has random characters
-    assert Path("rest.csv").read_text().splitlines()[:2] == ["order_id,reason", "'=1+1,no_job"]
+    assert Path("rest.csv").read_text("utf-8-sig").splitlines()[:2] == [
+        "order_id,reason",
+        "'=1+1,no_job",
+    ]
     command = shlex.split(ran.out.splitlines()[-1])[1:]
     assert awa(*command, "--yes", "--json").document["filter"]["args_in"]["path"] == "order_id"
     again = awa("batch-ops", "preview", *options[:3], "rest.csv", *options[4:], "--json")

@@ -174,7 +174,7 @@ def test_the_command_line_accepts_near_matches_with_an_option(awa: Awa) -> None:
     exported = awa("job", "export", *options, "--accept-near", "--unmatched", "rest.csv")
     assert json.loads(exported.out)["args"] == {"n": 1001}
     assert "No job for 1 value: “9”." in exported.err
-    assert Path("rest.csv").read_text().split() == ["n", "9"]
+    assert Path("rest.csv").read_text("utf-8-sig").split() == ["n", "9"]
     for option, values in ("--accept-near", ["1001", "9"]), ("--ignore-near", ["#1001", "9"]):
         submitted = awa("bulk", "cancel", *options, option, "--yes", "--json").document
         assert submitted["filter"] == listing(*values)

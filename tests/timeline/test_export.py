@@ -14,7 +14,10 @@ async def test_filtered_timeline_is_exported(console, client):
     assert len(list(page.one("tbody").all("tr"))) == 3
     export = await console.client.get(page.link("export.csv"))
     assert export.headers["content-disposition"].startswith("attachment")
-    assert [(row["action"], row["reason"]) for row in csv.DictReader(export.text.splitlines())] == [
+    assert [
+        (row["action"], row["reason"])
+        for row in csv.DictReader(export.content.decode("utf-8-sig").splitlines())
+    ] == [
         ("operation.completed", ""),
         ("operation.submitted", "duplicates"),
         ("queue.paused", "provider is down"),

@@ -13,6 +13,7 @@ from psycopg import AsyncConnection
 
 from awa.batch.api import items as items_api
 from awa.batch.records import read
+from awa.core.formats.tables import unprotected
 from tests.fixtures.api import MOVE, NewApi, error_of, fields_of
 
 PROCESSED_AT = datetime(2026, 6, 1, 9, 30, tzinfo=UTC)
@@ -113,9 +114,9 @@ async def test_csv_report_contains_the_items(api: httpx.AsyncClient, operation: 
     assert response.headers["content-type"] == "text/csv; charset=utf-8"
     name = f'attachment; filename="awa-operation-{operation}.csv"'
     assert response.headers["content-disposition"] == name
-    rows = list(csv.DictReader(io.StringIO(response.text, newline="")))
+    rows = list(csv.DictReader(io.StringIO(response.content.decode("utf-8-sig"), newline="")))
     assert [int(row["job_id"]) for row in rows] == [*range(1, 10), 100]
-    assert [row["error"].removeprefix("'") for row in rows[:9]] == SPECIAL_TEXTS
+    assert [unprotected(row["error"]) for row in rows[:9]] == SPECIAL_TEXTS
     assert json.loads(rows[-1]["before"]) == {"queue": "email"}
     assert datetime.fromisoformat(rows[0]["processed_at"]) == PROCESSED_AT
 

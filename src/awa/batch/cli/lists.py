@@ -25,7 +25,8 @@ async def unmatched(
     if session.out.as_json:
         session.out.json(report)
     else:
-        sys.stdout.write(safe_to_print(list_reports.as_csv(report)).decode())
+        sys.stdout.buffer.write(safe_to_print(list_reports.as_csv(report)))
+        sys.stdout.buffer.flush()
         for warning in report.get("warnings", ()):
             typer.echo(warning, err=True)
 

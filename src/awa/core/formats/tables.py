@@ -1,5 +1,6 @@
 """Write rows as CSV or NDJSON, a page at a time."""
 
+import codecs
 import csv
 import io
 import json
@@ -14,8 +15,13 @@ import orjson
 
 from awa.core.json import with_long_integers
 
-# Spreadsheets interpret cells that begin with these characters as formulas.
-FORMULA_STARTS: Final = frozenset("=+-@\t\r")
+# A spreadsheet that splits at another separator than the comma ignores our quotes, so its cells can
+# begin inside ours. Apostrophes count as padding, so that `unprotected` restores each text.
+_CELL_START: Final = r"(?:^|(?<=[;|\t\r\n]))"
+_FORMULA: Final = r"""(?=[ "']*+(?:[-=+@\t]|\r(?!\n)))"""
+_UNPROTECTED: Final = re.compile(_CELL_START + _FORMULA)
+_PROTECTION: Final = re.compile(f"{_CELL_START}'{_FORMULA}")
+_SEPARATOR_IN_JSON: Final = re.compile(f"[;|]{_FORMULA}")
 _FRACTION: Final = re.compile(rb'(?:"\s*:|[,\[])\s*-?\d+[.eE]')
 _PLAIN: Final = frozenset({int, type(None)})
 
@@ -43,8 +49,17 @@ def with_stored_digits(text: bytes, parsed: Any) -> Any:
     return parsed
 
 
+def unprotected(cell: str) -> str:
+    """Return a cell of a CSV file without the apostrophes that keep it from being a formula."""
+    return _PROTECTION.sub("", cell) if "'" in cell else cell
+
+
 def _integer(digits: str) -> int | orjson.Fragment:
     return int(digits) if len(digits) < len(str(2**63)) else orjson.Fragment(digits)
+
+
+def _csv_head(names: Sequence[str]) -> bytes:
+    return codecs.BOM_UTF8 + _csv([map(_cell, names)])  # Excel needs the mark to read UTF-8
 
 
 def _csv_rows(rows: Rows, names: Sequence[str]) -> bytes:
@@ -72,15 +87,14 @@ def _csv(lines: Iterable[Iterable[object]]) -> bytes:
 
 def _cell(value: object) -> object:
     if isinstance(value, str):
-        return f"'{value}" if value[:1] in FORMULA_STARTS else value
+        return _UNPROTECTED.sub("'", value)
     if isinstance(value, (dict, list, orjson.Fragment)):
-        return _json(value).decode()
+        # These separators occur only in strings, where an escape keeps the value.
+        return _SEPARATOR_IN_JSON.sub(lambda sign: rf"\u{ord(sign[0]):04x}", _json(value).decode())
     return value.isoformat() if isinstance(value, datetime) else value
 
 
-CSV: Final = Format(
-    "csv", "text/csv; charset=utf-8", lambda names: _csv([map(_cell, names)]), _csv_rows
-)
-"""RFC 4180 with a header. No cell is a formula."""
+CSV: Final = Format("csv", "text/csv; charset=utf-8", _csv_head, _csv_rows)
+"""RFC 4180 with a byte order mark and a header. No cell is a formula, whatever the separator."""
 NDJSON: Final = Format("ndjson", "application/x-ndjson", lambda _: b"", _ndjson_rows)
 """One JSON object per line."""

@@ -9,6 +9,7 @@ from typing import Final
 from awa.core.checks import JOB_ID_MAX
 from awa.core.errors import ValidationError
 from awa.core.formats.files import File
+from awa.core.formats.tables import unprotected
 from awa.core.lists import cells, literals, printouts, records, workbooks
 from awa.core.lists.cells import Row, has_digit, name_of, number_of, text_at, width
 from awa.core.lists.list_reading import Reading
@@ -21,7 +22,7 @@ FILE_MAX_CHARS: Final = 256 * 1024 * 1024
 _NUMBERS: Final = re.compile(r"(?!\d{1,3}( \d{3})+$)\d++(?:,? \d++)++")  # but not 17 000
 _VALUE: Final = re.compile(r"[\d@]")
 _OF_JOBS: Final = re.compile(r"(?i)(?=.*job)\D+")
-_PROTECTED: Final = re.compile(r"""^="(.*)"$|^'(?=[-=+@])""")
+_PROTECTED: Final = re.compile(r'^="(.*)"$')
 _ID_WITH_PUNCTUATION: Final = re.compile(r"\W*+(\d++|\d{1,3}(?:\W\d{3})++)\W*+")
 Cells = Iterator[tuple[int, str]]
 
@@ -210,7 +211,7 @@ class ListReader:
         rows = chain(reading.head, rows)
         if self.column == "all" or not reading.head:
             return (
-                (line, cell if text_at(row, at) else "")
+                (line, _as_written(cell) if text_at(row, at) else "")
                 for line, row in rows
                 for at, cell in enumerate(row)
             )
@@ -219,7 +220,7 @@ class ListReader:
         column = body.cells(self._body(reading, rows, at))
         if self.path and self.column is None and name_of(reading.title) == "args":
             return self._of_args(column, self.path)
-        return column
+        return ((line, _as_written(cell)) for line, cell in column)
 
     def _of_args(self, column: Cells, path: str) -> Cells:
         for line, cell in column:
@@ -251,7 +252,7 @@ class ListReader:
         """Return a cell as it is compared, without what protects it from being a formula."""
         if isinstance(cell, cells.UnusableCell):
             raise self.file.error(cell.problem, line=line)
-        text = _PROTECTED.sub(lambda match: match[1] or "", cells.trimmed(cell))
+        text = _PROTECTED.sub(r"\1", cells.trimmed(cell))
         if doubt := cells.CUT_OFF if text in cells.ELLIPSES else listed.doubt_about(text):
             raise self.file.error(doubt, line=line)
         return listed.key_of(text) if self.path or not text else self._job_id(line, text)
@@ -274,6 +275,10 @@ class ListReader:
         hint = f"{choices}a number from 1, 'all' for every cell, or 'line' for whole lines"
         option = self.file.option("column")
         return self.file.error(problem, hint=f"choose the column with {option}: {hint}")
+
+
+def _as_written(cell: str) -> str:
+    return cell if isinstance(cell, cells.UnusableCell) else unprotected(cells.trimmed(cell))
 
 
 def _filled(rows: Iterator[Row], reading: Reading) -> Iterator[Row]:
