@@ -12,6 +12,7 @@ from cronsim import CronSim, CronSimError
 
 from awa.core import lazy
 from awa.core.errors import ValidationError, invalid_field
+from awa.core.units.numbers import DIGITS_MAX_COUNT
 from awa.core.units.times import DURATION_EXAMPLES, duration
 
 if TYPE_CHECKING:
@@ -53,7 +54,7 @@ class Field(NamedTuple):
         if text.upper() in (names := self.names.split()):
             return self.first + names.index(text.upper())
         last = 7 if self.unit == "weekday" else self.first + self.size - 1  # Sunday is 0 or 7
-        is_number = text.isascii() and text.isdigit()
+        is_number = text.isascii() and text.isdigit() and len(text) <= DIGITS_MAX_COUNT
         return int(text) if is_number and self.first <= int(text) <= last else None
 
 

@@ -11,6 +11,7 @@ import typer
 from awa.core.errors import UniqueConflict
 from awa.core.options import UniqueOpts
 from awa.core.tasks.prepare import NewJob
+from awa.core.units.numbers import whole_number
 from awa.core.units.times import duration
 from awa.toolkit.cli.values import wrong
 
@@ -98,8 +99,8 @@ def _add(opts: dict[str, Any], word: str) -> None:
             opts["by_queue"] = True
         case "key", True:
             opts["key"] = value
-        case "period", True if value.isdecimal():
-            opts["by_period"] = int(value)
+        case "period", True if (seconds := whole_number(value)) is not None:
+            opts["by_period"] = seconds
         case "period", True if (period := duration(value)) and not period.microseconds:
             opts["by_period"] = int(period.total_seconds())
         case _ if word.startswith("args.") and word != "args.":

@@ -11,6 +11,7 @@ from awa.core.checks import ARGS_MAX_BYTES
 from awa.core.errors import FieldProblem, ValidationError
 from awa.core.formats.files import STDIN, File, with_known_names
 from awa.core.query.redaction.marks import refuse_marks
+from awa.core.units.numbers import whole_number
 from awa.core.units.times import (
     DURATION_EXAMPLES,
     InvalidTime,
@@ -156,10 +157,10 @@ def queue_spec(text: str) -> dict[str, Any]:
     name, equals, width = head.partition("=")
     spec: dict[str, Any] = {"queue": name}
     if equals:
-        if not width.isdecimal() or int(width) < 1:
+        if not (workers := whole_number(width)):
             message = f"--queue is {text!r}; {width!r} must be a whole number of at least 1"
             raise wrong("--queue", message, "use --queue email=50 to run up to 50 jobs at once")
-        spec["max_workers"] = int(width)
+        spec["max_workers"] = workers
     for part in tail.split(",") if tail else ():
         option, _, value = part.partition("=")
         spec |= _queue_option(text, option.strip(), value.strip())
