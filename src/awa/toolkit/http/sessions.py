@@ -85,19 +85,38 @@ async def log_in(
         log.warning("rejected a login from %s: unknown token", peer)
         raise
     keep_s = context.settings.session_hours * 3600
+    csrf_token = await _csrf_token_in_use(request, token.actor)
     if token.temporary:
-        session_token = begin_temporary(context, token.actor, keep_s)
+        session_token = begin_temporary(context, token.actor, keep_s, csrf_token)
     elif link:
         raise Unauthorized("this API token can't be used in a link", hint="enter it in the form")
     else:
-        session_token = await _begin_stored(request, token, keep_s)
+        session_token = await _begin_stored(request, token, keep_s, csrf_token)
     log.info("%s logged in from %s", token.actor.name, peer)
     _set_cookie(request, response, session_token, keep_s)
 
 
-def begin_temporary(context: ServerContext, actor: Actor, keep_s: float) -> str:
+async def _csrf_token_in_use(request: Request, actor: Actor) -> str:
+    """Return the token in the forms of the browser's other tabs, if they are this actor's."""
+    if COOKIE not in request.cookies:
+        return ""
+    try:
+        caller = await find_session(request, request.cookies[COOKIE])
+    except (Unauthorized, DatabaseError):  # a temporary token logs in without the database
+        return ""
+    return caller.csrf_token if caller.actor == actor else ""
+
+
+def _new_token(csrf_token: str) -> str:
+    """Return a session token. One that takes over a CSRF token ends with it."""
+    return secrets.token_urlsafe(32) + (csrf_token and f".{csrf_token}")
+
+
+def begin_temporary(
+    context: ServerContext, actor: Actor, keep_s: float, csrf_token: str = ""
+) -> str:
     """Create a session in memory and return its token. Beyond the limit, the oldest one ends."""
-    session_token = secrets.token_urlsafe(32)
+    session_token = _new_token(csrf_token)
     sessions = context.temporary_sessions
     if len(sessions) >= TEMPORARY_SESSIONS_MAX:
         del sessions[next(iter(sessions))]
@@ -122,8 +141,8 @@ def _logout_marker(digest: bytes) -> bytes:
     return hmac.digest(digest, b"logout", "sha256")
 
 
-async def _begin_stored(request: Request, token: Token, keep_s: float) -> str:
-    session_token = secrets.token_urlsafe(32)
+async def _begin_stored(request: Request, token: Token, keep_s: float, csrf_token: str) -> str:
+    session_token = _new_token(csrf_token)
 
     async def begin(conn: Connection) -> int:
         created_at = await run.value(conn, "http/session_start")
@@ -166,7 +185,8 @@ async def log_out(request: Request, response: Response) -> None:
 
 
 def _owner(session_token: str, actor: Actor, ends_at: datetime) -> Caller:
-    return Caller(actor, hmac.digest(session_token.encode(), b"csrf", "sha256").hex(), ends_at)
+    derived = hmac.digest(session_token.encode(), b"csrf", "sha256").hex()
+    return Caller(actor, session_token.partition(".")[2] or derived, ends_at)
 
 
 def _belongs_to(session: Row, session_token: str, token: Token) -> bool:
