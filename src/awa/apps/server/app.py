@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager, suppress
 from functools import cache
 
 from fastapi import APIRouter, FastAPI, Request, Response
+from fastapi.exceptions import RequestValidationError
 from starlette.exceptions import HTTPException
 from starlette.routing import BaseRoute
 
@@ -23,6 +24,7 @@ from awa.callbacks import api as callbacks
 from awa.core.callback import Signer
 from awa.core.db.pool import Pool, Url
 from awa.core.errors import AwaError, invalid_field
+from awa.core.formats.tables import CSV, NDJSON
 from awa.core.settings import VERSION, Settings
 from awa.cron import api as cron
 from awa.cron import pages as cron_pages
@@ -155,7 +157,8 @@ def create_app(
     app.router.routes.extend(_routes(callbacks_only))
     errors.install(app)
     if not callbacks_only:
-        app.add_exception_handler(HTTPException, _on_http_error)
+        for kind in (AwaError, RequestValidationError, HTTPException):
+            app.add_exception_handler(kind, _on_error)
     openapi.describe(app)
     if isinstance(database, Mapping):
         app.add_middleware(SelectDatabase, frozenset(database))
@@ -209,9 +212,13 @@ async def _opened(app: FastAPI) -> AsyncIterator[None]:
         await served.close()
 
 
-async def _on_http_error(request: Request, error: Exception) -> Response:
-    """Return an error page to browsers, and the API's error object to programs."""
-    if not wants_page(request):
+async def _on_error(request: Request, error: Exception) -> Response:
+    """Return an error page to browsers, and the API's error object to programs.
+
+    Of the API's endpoints, pages link only to the downloads.
+    """
+    is_download = request.url.path.endswith((f".{CSV.suffix}", f".{NDJSON.suffix}"))
+    if not (wants_page(request) and (is_download or isinstance(error, HTTPException))):
         return response_to(request, error)
     with suppress(AwaError, HTTPException):  # the page names the caller if there is one
         await admission.authenticate(request)

@@ -67,7 +67,12 @@ def switch_url(request: Request, name: str | None) -> str:
 
 
 def form_page_url(request: Request) -> str | None:
-    """Return the link to the page from which a form was posted, if the browser has named it."""
+    """Return the link to the page from which a form was posted, if the browser has named it.
+
+    A page that answers a form can name a link that loads it again, in `request.state.address`.
+    """
+    if address := getattr(request.state, "address", None):
+        return str(address)
     if request.method != "POST" or "referer" not in request.headers:
         return None
     try:

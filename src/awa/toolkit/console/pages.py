@@ -11,9 +11,11 @@ from fastapi.responses import RedirectResponse
 from fastapi.routing import APIRoute
 from starlette.requests import ClientDisconnect
 
-from awa.core.errors import Unauthorized
+from awa.core.errors import Unauthorized, ValidationError
+from awa.core.units.numbers import whole_number
 from awa.toolkit.console import render as console
 from awa.toolkit.console.context import form_page_url, url_for
+from awa.toolkit.console.mistakes import back_to_form
 from awa.toolkit.console.render import PAGE_HEADERS, render
 from awa.toolkit.console.sign_in import note_accepted, note_refused
 from awa.toolkit.http import errors
@@ -28,7 +30,7 @@ from awa.toolkit.http.paths import site_path
 
 TYPED_ABOVE_JOBS: Final = 1_000
 TYPED_FIELD: Final = "typed"
-_SEPARATORS: Final = str.maketrans("", "", ",. \N{NO-BREAK SPACE}\N{NARROW NO-BREAK SPACE}_'")
+_SEPARATORS: Final = str.maketrans("._'", ",,,")  # a confirmation has no fraction
 
 
 def must_be_typed(count: int) -> bool:
@@ -43,7 +45,7 @@ def is_confirmed(form: Form, count: int) -> bool:
 
 def is_typed(form: Form, count: int) -> bool:
     """Return whether the number was typed. Separators are allowed."""
-    return form.get(TYPED_FIELD).translate(_SEPARATORS) == str(count)
+    return whole_number(form.get(TYPED_FIELD).translate(_SEPARATORS)) == count
 
 
 # With the last two, an application's `authenticate` asks the visitor to log in.
@@ -59,11 +61,19 @@ class PageRoute(APIRoute):
         handle = super().get_route_handler()
         right = right_of(self.endpoint)
 
+        async def answer(request: Request) -> Response:
+            try:
+                with filtering_as_caller(request):
+                    return await handle(request)
+            except ValidationError as mistake:
+                if request.method == "POST" and (page := await back_to_form(request, mistake)):
+                    return page
+                raise
+
         async def guarded(request: Request) -> Response:
             try:
                 await admit(request, right, page=True)
-                with filtering_as_caller(request):
-                    return note_accepted(request, await handle(request))
+                return note_accepted(request, await answer(request))
             except Unauthorized:
                 return note_refused(request, _to_log_in(request))
             except ClientDisconnect:

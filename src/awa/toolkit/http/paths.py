@@ -38,11 +38,11 @@ def local_path(request: HTTPConnection, path: str) -> str:
     return root_path(request) + path
 
 
-def safe_next(request: HTTPConnection, next_path: str | None) -> str:
+def safe_next(request: HTTPConnection, next_path: str | None, *, root: str | None = None) -> str:
     """Return the page after a login: `next_path` if it is a path of this application, or else "/".
 
     Rejects backslashes, tabs and line breaks, because browsers interpret them, and everything that
-    could be another host.
+    could be another host. `root` replaces the path of the application.
     """
     fallback = local_path(request, "/")
     if (
@@ -54,7 +54,7 @@ def safe_next(request: HTTPConnection, next_path: str | None) -> str:
         return fallback
     if next_path.startswith("//"):
         return fallback  # another host, which urlsplit doesn't recognize after three slashes
-    root = root_path(request)
+    root = root_path(request) if root is None else root
     try:
         parts = urlsplit(next_path)
     except ValueError:

@@ -55,6 +55,9 @@ export const clearExpired = () => {
 
 export const startSignIn = () => {
   if (!$("[data-expired]")) return;
+  // Browsers can't go back to the answer to a form, so it gets the address of a page that loads.
+  const address = $("[data-expired]").dataset.expired;
+  if (address) history.replaceState(null, "", address + location.hash);
   on(document, "submit", notePost);
   on(document, "securitypolicyviolation", onViolation);
 };

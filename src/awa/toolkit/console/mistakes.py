@@ -1,0 +1,79 @@
+"""Lead back to a form whose input was refused: its page is loaded again, and the form refilled."""
+
+import asyncio
+from typing import Final
+from urllib.parse import quote, unquote
+
+from fastapi import Request, Response
+from fastapi.responses import HTMLResponse
+from starlette.requests import ClientDisconnect
+from starlette.types import Message
+
+from awa.core.errors import FieldProblem, ValidationError, shortened
+from awa.toolkit.console.context import form_page_url
+from awa.toolkit.console.refill import PageForm
+from awa.toolkit.console.render import PAGE_HEADERS, sentence
+from awa.toolkit.http.forms import Form
+from awa.toolkit.http.paths import safe_next, site_path
+
+# A refilled form names its page, whose address is now the form's action.
+PAGE_FIELD: Final = "form_page"
+MESSAGE_MAX_CHARS: Final = 400
+_HEADERS_OF_BODY: Final = frozenset({b"content-length", b"content-type", b"transfer-encoding"})
+
+
+async def back_to_form(request: Request, error: ValidationError) -> Response | None:
+    """Return the page of a posted form with its input and the error, if it still has the form."""
+    sent = getattr(request.state, "form", None)
+    if not isinstance(sent, Form):
+        return None
+    action = request.scope["path"]
+    above = (quote(action.rsplit("/", levels)[0]) for levels in (1, 2))
+    for link in filter(None, [*sent.many(PAGE_FIELD)[:1], form_page_url(request), *above]):
+        address = safe_next(request, link, root=site_path(request))
+        if form := PageForm.find(await _load(request, address), action, sent):
+            page = form.refilled(sent, _messages(form, error), {PAGE_FIELD: address})
+            return HTMLResponse(page, 422, headers=PAGE_HEADERS)
+    return None
+
+
+def _messages(form: PageForm, error: ValidationError) -> dict[str, str]:
+    texts: dict[str, list[str]] = {}
+    for problem in error.fields or [FieldProblem("", error.message)]:
+        name = form.field_for(problem.field)
+        texts[name] = [*texts.get(name, []), problem.message] if name else [error.message]
+    if error.hint:
+        next(iter(texts.values())).append(error.hint)
+    return {
+        name: " ".join(sentence(shortened(text, MESSAGE_MAX_CHARS)) for text in lines)
+        for name, lines in texts.items()
+    }
+
+
+async def _load(request: Request, address: str) -> str:
+    """Return the page that the caller gets at an address, or "" if it is anything else."""
+    path, _, query = address.partition("?")
+    scope = {
+        **request.scope,
+        "method": "GET",
+        "root_path": site_path(request),
+        "path": unquote(path),
+        "raw_path": path.encode(),
+        "path_params": {},
+        "query_string": query.encode(),
+        "headers": [pair for pair in request.headers.raw if pair[0] not in _HEADERS_OF_BODY],
+        "state": {**request.scope["state"], "address": address},
+    }
+    body = bytearray()
+    received: asyncio.Queue[Message] = asyncio.Queue()
+    received.put_nowait({"type": "http.request"})
+
+    async def send(message: Message) -> None:
+        if message["type"] == "http.response.start":
+            is_page = dict(message["headers"]).get(b"content-type", b"").startswith(b"text/html")
+            if message["status"] != 200 or not is_page:
+                raise ClientDisconnect  # ends a download or a stream
+        body.extend(message.get("body", b""))
+
+    await request.app(scope, received.get, send)
+    return body.decode()
