@@ -63,6 +63,8 @@ class ChainStep:
     restored: int
     parts: list[StepPart]
     stop: Stop | None = None
+    finalized_at: datetime | None = None
+    is_purged: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -220,6 +222,8 @@ def _step(rows: list[Row]) -> ChainStep:
         restored=parts.total(rows, "restored"),
         parts=[_step_part(row) for row in rows],
         stop=_first_stop(rows),
+        finalized_at=max(filter(None, (row["finalized_at"] for row in rows)), default=None),
+        is_purged=any(row["purge_began_at"] for row in rows),
     )
 
 

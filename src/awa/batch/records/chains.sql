@@ -6,7 +6,7 @@
 --        (operation_id, id)
 -- bound: these operations with their undos and events
 -- params: first (id)
-SELECT o.id, o.state, o.processed, o.submitted_at,
+SELECT o.id, o.state, o.processed, o.submitted_at, o.finalized_at, o.purge_began_at,
        (SELECT coalesce(sum(u.processed), 0)::bigint FROM awa.batch_operations u
          WHERE u.undo_of = o.id) AS restored,
        ARRAY(SELECT jsonb_build_object('filter', u.filter, 'spec', u.spec)

@@ -5,6 +5,8 @@ from typing import Any
 from awa.batch.kinds import KINDS, Kind
 from awa.batch.kinds.base import EditingKind
 from awa.batch.kinds.retry import Retry
+from awa.batch.records import chains
+from awa.batch.records.chains import ChainStep
 from awa.batch.records.follow_ups import FollowUp, Unfinished
 from awa.batch.records.short_ids import short
 from awa.batch.rows import Operation
@@ -33,12 +35,20 @@ def is_repair(operation: Operation) -> bool:
 
 
 async def to_retry(target: Target, operation: Operation) -> Unfinished | None:
-    """Return the retry of the jobs that an ended repair has changed, and that haven't run since."""
-    has_repaired = is_repair(operation) and operation["finalized_at"] and operation["processed"]
-    restored = sum(undo["processed"] for undo in operation.get("undos", ()))
-    if not has_repaired or operation["purge_began_at"] or restored >= operation["processed"]:
+    """Return the retry of the jobs that an ended repair has changed, and that haven't run since.
+
+    It covers the whole change: the first operation and its continuations.
+    """
+    if not (is_repair(operation) and operation["finalized_at"]) or operation["purge_began_at"]:
         return None
-    job_filter = await _repaired(target, operation)
+    steps = (await chains.of(target, operation)).steps
+    in_force = [step for step in steps if step.processed > step.restored and not step.is_purged]
+    if not in_force:
+        return None
+    job_filter = await _repaired(target, operation, in_force)
+    if undone := [step for step in steps[steps.index(in_force[-1]) + 1 :] if step.restored]:
+        exclude = [*(job_filter.exclude or ()), {"operation_id": short(undone[0].id)}]
+        job_filter = suggestions.after(job_filter, [], exclude=exclude)
     try:
         jobs = total((await each(target, lambda conn: count(conn, job_filter))).values())
     except TooSlow:
@@ -51,7 +61,7 @@ async def to_retry(target: Target, operation: Operation) -> Unfinished | None:
     return Unfinished(fact, retry)
 
 
-async def _repaired(target: Target, operation: Operation) -> JobFilter:
+async def _repaired(target: Target, operation: Operation, steps: list[ChainStep]) -> JobFilter:
     """Return the filter for the failed jobs of a repair, without those that have failed again."""
     try:
         shown_filter = with_named_ids(operation["filter"])
@@ -59,12 +69,12 @@ async def _repaired(target: Target, operation: Operation) -> JobFilter:
         search, changes = parsed.filter, [Footprint.of(parsed)]
     except ValidationError:  # it has hidden or erased values, and the operation's ID is enough
         search, changes = JobFilter(), []
-    ends = (search.failed_at_lt, operation["finalized_at"])
+    end = max(filter(None, [operation["finalized_at"], *(step.finalized_at for step in steps)]))
     fields: dict[str, Any] = {
-        "operation_id": short(operation["id"]),
+        "operation_id": short(steps[0].id),
         "state": JobState.FAILED,
         "states": None,
-        "failed_at_lt": min(filter(None, ends)),
+        "failed_at_lt": min(end, search.failed_at_lt or end),
     }
     if await reruns.should_exclude(target, search):
         fields["ties_none"] = [*(search.ties_none or ()), reruns.TIE]
