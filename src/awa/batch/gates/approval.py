@@ -1,5 +1,6 @@
 """The approval policy and its requests. `sql/approvals.sql` enforces them."""
 
+import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -12,12 +13,13 @@ from psycopg.types.json import Jsonb
 
 from awa.batch import kinds, wording
 from awa.batch.kinds import coverage
+from awa.batch.kinds.base import NO_UNDO
 from awa.batch.operation import APPROVAL_EXPIRY_S
 from awa.batch.rows import Approval, Operation
 from awa.core.checks import JOB_ID_MAX, check_reason, check_whole_number
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.errors import Forbidden, invalid_field
+from awa.core.errors import Forbidden, ValidationError, invalid_field
 from awa.core.units.formatting import quantity
 from awa.toolkit.fleet import Target, each
 
@@ -201,6 +203,27 @@ def title(operation: Operation) -> str:
             f"{headline}, with {quantity(descendants, 'descendant')}" if descendants else headline
         )
     return wording.headline(operation)
+
+
+def new_values(operation: Operation) -> dict[str, str]:
+    """Return each value of an operation's spec by its label, for the approver."""
+    properties = kinds.KINDS.get(operation["op_kind"], kinds.Kind).model_json_schema()["properties"]
+    values = {}
+    for name, value in operation["spec"].items():
+        schema = properties.get(name, {})
+        chosen = (choice["title"] for choice in schema.get("oneOf", ()) if choice["const"] == value)
+        text = next(chosen, None) or json.dumps(value, ensure_ascii=False, default=str)
+        values[schema.get("title", name)] = text
+    return values
+
+
+def warnings(operation: Operation) -> list[str]:
+    """Return what the submitter was told about the change itself, such as that it is final."""
+    try:
+        return kinds.parse(operation["op_kind"], operation["spec"]).warnings()
+    except ValidationError:  # it has hidden values, or is from another version
+        is_undoable = kinds.KINDS.get(operation["op_kind"], kinds.Kind).undoable
+        return [] if is_undoable else [NO_UNDO]
 
 
 def in_words(approval: Approval | None) -> str | None:

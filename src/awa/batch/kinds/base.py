@@ -26,6 +26,7 @@ from awa.core.query.filter import JobFilter
 from awa.core.states import TERMINAL_STATES, WAITING_STATES, JobState
 from awa.core.units.formatting import exact_span, plural, quantity, with_zone
 
+NO_UNDO: Final = "This can't be undone."
 UNDO: Final = "undo"
 _PRIORITY_CHOICES: Final = [
     {"const": 1, "title": "1 (first)"},
@@ -242,7 +243,7 @@ class Kind(BaseModel):
 
     def warnings(self) -> list[str]:
         """Return what an operator must know before submitting."""
-        return [] if self.undoable else ["This can't be undone."]
+        return [] if self.undoable else [NO_UNDO]
 
     def advice_for(self, ineligible: Mapping[str, int]) -> str | None:
         """Return how this operation can take some of the jobs that it leaves out, by state."""

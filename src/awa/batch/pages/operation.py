@@ -58,18 +58,15 @@ router = APIRouter(route_class=PageRoute, include_in_schema=False)
 @router.get("/operations")
 @needs(Right.READ)
 async def operations(
-    request: Request, state: str | None = None, cursor: str | None = None, part: str | None = None
+    request: Request, state: str | None = None, cursor: str | None = None
 ) -> Response:
-    """Show the list, or with `part` the section that changes."""
+    """Show the active operations and the history."""
     async with target_of(request) as target:
         hold = await service.present_hold(target)
         active = await active_operations(request, target, hold)
-        rows: list[Operation] = []
-        next_cursor = None
-        if part is None:
-            rows, next_cursor = await service.operations_page(
-                target, state=state or None, limit=page_rows(request, PAGE_ROWS), cursor=cursor
-            )
+        rows, next_cursor = await service.operations_page(
+            target, state=state or None, limit=page_rows(request, PAGE_ROWS), cursor=cursor
+        )
     active_ids = {row["id"] for row, _ in active}
     functions: dict[str, Any] = wording.TEMPLATE_FUNCTIONS | {
         "headline": approval.title,
@@ -77,7 +74,7 @@ async def operations(
     }
     return render(
         request,
-        "batch/operations.html" if part is None else "batch/operation/active.html",
+        "batch/operations.html",
         **functions,
         active=active,
         hold=hold,
@@ -170,6 +167,8 @@ async def _live(request: Request, target: Target, operation_id: str) -> dict[str
         "runtimes": sorted({row["actor"] for row in events if _RUNTIME.fullmatch(row["actor"])}),
         "title": approval.title(operation),
         "approval_words": approval.in_words(operation["approval"]),
+        "new_values": approval.new_values,
+        "change_warnings": approval.warnings,
         "missed": await unmatched_values.sentences(target, operation),
         "remaining": after_operation(request, chain, operation),
         "cannot_continue": why_not_continue(request, operation),
