@@ -21,10 +21,10 @@ from awa.batch.kinds.base import Kind
 from awa.batch.overlapping.rivals import TurnUndecided
 from awa.batch.pages import python_code, turn_field
 from awa.batch.pages.form import (
+    OPTION_FIELDS,
     OTHER_JOBS_FIELD,
     PRIORITY_FIELD,
-    RATE_FIELD,
-    TRIAL_FIELDS,
+    REASON_FIELD,
     read_pace,
     trial_option,
 )
@@ -53,7 +53,6 @@ from awa.toolkit.http.forms import Form
 from awa.toolkit.http.shares import Use
 
 CHECK_MAX_MS: Final = 20_000
-REASON_FIELD: Final = "reason"
 ALL_FIELD: Final = "all"
 PLAN_FIELD: Final = "plan"
 _TOO_OLD: Final = "the preview has expired"
@@ -208,9 +207,16 @@ async def submit_checked(
 
 
 def form_context(
-    request: Request, form: Form | None, refusal: Refusal, check: Check | None
+    request: Request,
+    form: Form | None,
+    refusal: Refusal,
+    check: Check | None,
+    kept: Mapping[str, str],
 ) -> dict[str, Any]:
-    """Return what the templates of a check need, besides the fields of their own page."""
+    """Return what the templates of a check need, besides the fields of their own page.
+
+    `kept` has the options of an earlier step, which the form shows until it is sent.
+    """
     drift = refusal.drift
     if refusal.plan is not None and check is not None:
         planned = refusal.plan.count
@@ -222,11 +228,7 @@ def form_context(
         "drift": drift,
         "lapsed": refusal.lapsed,
         "form_problems": refusal.problems,
-        "reason": form.get(REASON_FIELD) if form else "",
-        "pace": {
-            name: form.get(name) if form else ""
-            for name in (RATE_FIELD, PRIORITY_FIELD, *TRIAL_FIELDS)
-        },
+        "options": {name: (form or kept).get(name, "") for name in OPTION_FIELDS},
         "can_try": check is not None and check.preview["op_kind"] not in KINDS_WITHOUT_RUNS,
         "turn": form.get(TURN_FIELD) if form else "",
         "rivals_field": check and check.rivals and turn_field.write(check.rivals),

@@ -26,7 +26,10 @@ from awa.toolkit.http.forms import Form
 RATE_FIELD: Final = "max_rows_per_second"
 PRIORITY_FIELD: Final = "priority"
 TRIAL_FIELDS: Final = ("trial", "min_success")
+REASON_FIELD: Final = "reason"
 OTHER_JOBS_FIELD: Final = "other_jobs"
+OPTION_FIELDS: Final = (REASON_FIELD, RATE_FIELD, PRIORITY_FIELD, *TRIAL_FIELDS)
+"""The fields of the last step that each later preview keeps, also that of the dead letters."""
 PRIVATE_FIELDS: Final = ("edit_args.set", "signal.payload")
 """These may contain secrets, so they are never part of a URL."""
 _SEPARATORS: Final = str.maketrans("", "", ",\N{NO-BREAK SPACE}\N{NARROW NO-BREAK SPACE}")
@@ -94,6 +97,10 @@ class OperationForm:
     word_problems: list[dict[str, Any]] = field(default_factory=list)
     other_jobs: int = 0
     """The jobs of the operation that has led to this one. An approval policy counts both."""
+    options: dict[str, str] = field(default_factory=dict)
+    """The `OPTION_FIELDS` and `other_jobs` as they were entered, unless they are empty."""
+    has_consent: bool = False
+    """True if the jobs that the preview asks about separately are included."""
 
     @property
     def filter(self) -> JobFilter | None:
@@ -115,9 +122,14 @@ class OperationForm:
         }
 
     @property
+    def kept_texts(self) -> dict[str, str]:
+        """The fields that each step passes on, besides the search and the kind."""
+        return self.spec_texts | self.options
+
+    @property
     def url_texts(self) -> dict[str, str]:
-        """The entries of `spec_texts` that may be part of a URL."""
-        return {name: text for name, text in self.spec_texts.items() if name not in PRIVATE_FIELDS}
+        """The entries of `kept_texts` that may be part of a URL."""
+        return {name: text for name, text in self.kept_texts.items() if name not in PRIVATE_FIELDS}
 
     @property
     def groups(self) -> list[str]:
@@ -172,8 +184,11 @@ def read_operation(fields: Mapping[str, str], now: datetime) -> OperationForm:
     """Read the query of the page, or the fields of its form."""
     form = OperationForm(_with_ids(fields.get("q", ""), fields.get("ids", "")))
     form.texts = {name: text.strip() for name, text in fields.items() if "." in name}
-    if (jobs := fields.get(OTHER_JOBS_FIELD, "")).isdecimal() and len(jobs) < 18:
+    form.options = {name: fields[name] for name in OPTION_FIELDS if fields.get(name)}
+    form.has_consent = "consent" in fields
+    if (jobs := fields.get(OTHER_JOBS_FIELD, "")).isdecimal() and len(jobs) < 18 and int(jobs):
         form.other_jobs = int(jobs)
+        form.options[OTHER_JOBS_FIELD] = jobs
     _read_search(form, now, has_ids=form.q != fields.get("q", "").strip())
     op_kind = fields.get("op_kind")
     if op_kind:

@@ -20,7 +20,8 @@ from awa.core.lists.list_files import ListReader
 from awa.core.lists.list_reading import Reading
 from awa.core.query.filter import JobFilter
 from awa.core.query.redaction.masking import Mask
-from awa.core.query.searching import search_text
+from awa.core.query.searching import search, search_text
+from awa.core.query.searching.search import Chip
 from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render
 from awa.toolkit.http.access import Right, needs
@@ -31,7 +32,6 @@ from awa.toolkit.http.shares import Use
 
 # Shorter lists are written out in the search, which needs no right to change anything.
 WRITTEN_MAX_CHARS: Final = 200
-_LIST_WORDS: Final = ("id", "in", "list")
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
@@ -48,17 +48,22 @@ class _UploadedFile(File):
 @needs(Right.PREVIEW)
 @takes_files
 async def use_list(request: Request) -> Response:
-    """Read a list, and continue with a search that has it instead of any earlier one."""
+    """Read a list, and add it to the search. It replaces only a list of the same field."""
     form = await read_form(request)
     operation = read_operation({name: form.get(name) for name in form}, datetime.now(UTC))
     try:
         job_filter, listed = await asyncio.to_thread(_read, form, operation.filter)
+        replaced = _replaced(operation, _compared(job_filter))
         term = await _term(request, job_filter)
     except ValidationError as error:
         problem = "; ".join(filter(None, [error.message, error.hint]))
         return await show_form(request, operation, list_form=form, list_problem=problem)
-    fields = {"q": " ".join([*_other_terms(operation), term]), "op_kind": operation.op_kind or ""}
-    operation = read_operation(fields | operation.spec_texts, datetime.now(UTC))
+    others = [operation.q]  # if it is invalid, the next page shows why
+    if operation.search:
+        others = [chip.text for chip in operation.search.chips if chip not in replaced]
+    fields = {"q": " ".join([*others, term]), "op_kind": operation.op_kind or ""}
+    operation = read_operation(fields | operation.kept_texts, datetime.now(UTC))
+    request.state.replaced_terms = replaced
     request.state.list_reading = listed  # a redirect would lose its rows
     response = await show_form(request, operation)
     response.status_code = 200
@@ -66,10 +71,26 @@ async def use_list(request: Request) -> Response:
     return response
 
 
-def _other_terms(operation: OperationForm) -> list[str]:
-    if operation.search is None:  # the next page shows what is wrong with it
-        return [operation.q]
-    return [chip.text for chip in operation.search.chips if chip.name not in _LIST_WORDS]
+def _compared(job_filter: JobFilter) -> str | None:
+    """Return the argument that a filter compares with a list, "" for the id, or None."""
+    if job_filter.args_in:
+        return str(job_filter.args_in["path"])
+    return "" if job_filter.ids is not None or job_filter.ids_in else None
+
+
+def _replaced(operation: OperationForm, path: str | None) -> list[Chip]:
+    """Return the terms with a list of the same field. Raises ValidationError for two arguments."""
+    replaced = []
+    for chip in operation.search.chips if operation.search else ():
+        other = _compared(search.parse(chip.text, now=datetime.now(UTC)).filter)
+        if other == path:
+            replaced.append(chip)
+        elif other and path:
+            raise ValidationError(
+                f"a search can have a list for only one argument, and this one has it for {other}",
+                hint='remove that term, or write it in the form args:{"customer":"acme"}',
+            )
+    return replaced
 
 
 def _read(form: Form, searched: JobFilter | None) -> tuple[JobFilter, Reading]:

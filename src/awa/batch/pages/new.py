@@ -20,7 +20,7 @@ from awa.batch.kinds.effects import Effect
 from awa.batch.pages import check as pages
 from awa.batch.pages import last_list
 from awa.batch.pages.check import Check, Refusal, form_context, submit_checked, submit_commands
-from awa.batch.pages.form import OperationForm, read_operation
+from awa.batch.pages.form import OPTION_FIELDS, OperationForm, read_operation
 from awa.batch.previewing.outline import leaving_out, needing_consent
 from awa.batch.previewing.preview import preview
 from awa.batch.rows import Operation, Preview
@@ -48,7 +48,6 @@ from awa.toolkit.http.shares import Use
 _IF_SLOW: Final = "Narrow the search by queue, state or priority and check again."
 _GROWTH_FIELD: Final = "accept_growth"
 _LETTERS_FIELD: Final = "dead_letters"
-_CONSENT_FIELD: Final = "consent"
 _DEAD: Final = "in dead letters"
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _NOT_SUBMITTED: Final = Refusal()
@@ -91,7 +90,7 @@ async def _open_page(
     request: Request, operation: OperationForm, *, wants_preview: bool
 ) -> Response:
     """Open the page at an address that can be shared, unless the form may contain a secret."""
-    if operation.url_texts != operation.spec_texts:
+    if operation.url_texts != operation.kept_texts:
         return await _page(request, operation, wants_preview=wants_preview)
     fields: dict[str, Any] = {"q": operation.q, "op_kind": operation.op_kind, **operation.url_texts}
     return go(request, "/operations/new", **fields, check=1 if wants_preview else None)
@@ -148,7 +147,7 @@ async def _page(
     check = None
     full_check = None
     slow = refusal.slow
-    has_consent = form is not None or _CONSENT_FIELD in request.query_params
+    has_consent = form is not None or operation.has_consent
     async with target_of(request, Use.SEARCH) as target:
         first_step = await _which(target, operation)
         if (
@@ -188,9 +187,10 @@ async def _page(
         **wording.TEMPLATE_FUNCTIONS,
         status=refusal.status,
         **first_step,
-        **form_context(request, form, refusal, check),
+        **form_context(request, form, refusal, check, operation.options),
         **_third_step(request, operation, check, full_check, first_step["cause"]),
-        consent=1 if has_consent else None,
+        consent={"consent": 1} if has_consent else {},
+        option_fields=OPTION_FIELDS,
         slow=slow,
         list_form=list_form,
         list_problem=list_problem,
@@ -211,7 +211,8 @@ def _letters_url(request: Request, operation: OperationForm) -> str | None:
         f"{op_kind}.{name}": operation.spec_texts.get(f"{operation.kind.name}.{name}")
         for name in KINDS[op_kind].spec_fields()
     }
-    return url_for(request, "/operations/new", q=operation.q, op_kind=op_kind, check=1, **spec)
+    fields = spec | operation.options
+    return url_for(request, "/operations/new", q=operation.q, op_kind=op_kind, check=1, **fields)
 
 
 def _retries_only_letters(check: Check) -> bool:

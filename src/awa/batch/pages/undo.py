@@ -123,11 +123,9 @@ async def _continuation_page(
         "hidden": {},
         "commands": pages.continuation_commands(request, operation_id),
     }
-    if form is None:
-        trial = kept_options.get("trial") or {}
-        pace = {**kept_options, "trial": trial.get("jobs"), "min_success": trial.get("min_success")}
-        texts = {name: str(value or "") for name, value in pace.items()}
-        context |= {"reason": texts["reason"], "pace": texts}
+    trial = kept_options.get("trial") or {}
+    options = {**kept_options, "trial": trial.get("jobs"), "min_success": trial.get("min_success")}
+    context["kept"] = {name: str(value or "") for name, value in options.items()}
     preview = partial(preview_continuation, with_rivals=True)
     return await _page(request, operation_id, "continue", preview, context, form=form, **posted)
 
@@ -190,5 +188,5 @@ async def _page(
         refused=refused,
         is_move=undo_spec(operation)["op_kind"] == "move_queue",
         next_steps=next_steps,
-        **form_context(request, form, refusal, check) | context,
+        **form_context(request, form, refusal, check, context.get("kept", {})) | context,
     )

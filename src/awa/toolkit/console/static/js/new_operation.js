@@ -12,6 +12,8 @@ const form = $("#operation");
 const search = $("#q");
 const which = $("#which");
 const check = $("#check");
+const list = $("#list");
+const go = $("#go");
 
 let timer;
 let asking;
@@ -81,7 +83,25 @@ on(form, "change", (event) => {
   soon();
 });
 on(form, "input", (event) => {
-  if (isPartOfChange(event.target)) lapse();
+  if (isPartOfChange(event.target) || event.target.form === list) lapse();
+});
+
+// The next preview keeps the options that were typed into this one, even if it has lapsed.
+const addOptions = (fields) => {
+  for (const name of form.dataset.options.split(" ")) {
+    const field = go?.elements[name];
+    if (field && field.type !== "hidden") fields.set(name, field.value);
+  }
+};
+const leadsHere = (address) => new URL(address).pathname.startsWith(form.dataset.which);
+on(document, "formdata", ({ target, formData }) => {
+  if (target !== go && leadsHere(target.action)) addOptions(formData);
+});
+onAny("click", "#operation a[href], #check a[href]", (_, link) => {
+  if (!leadsHere(link.href)) return;
+  const address = new URL(link.href);
+  addOptions(address.searchParams);
+  link.href = address;
 });
 
 // Choosing a change hides the others, except while the arrow keys move through them.
@@ -98,15 +118,20 @@ on(form, "change", (event) => {
 });
 
 // A list is added to what the form contains now.
-on($("#list"), "formdata", ({ formData }) => {
+on(list, "formdata", ({ formData }) => {
   for (const [name, value] of new FormData(form)) formData.set(name, value);
 });
 
 // A preview without the list that was just entered would select more jobs than expected.
+const hasList = () => Boolean($("#list-file").value || $("#list-values").value.trim());
 on(form, "submit", (event) => {
-  if (!$("#list-file").value && !$("#list-values").value.trim()) return;
+  if (!hasList()) return;
   event.preventDefault();
-  $("#list").requestSubmit();
+  list.requestSubmit();
+});
+// After Back, the browser restores the list without an input event.
+on(window, "pageshow", () => {
+  if (hasList()) lapse();
 });
 
 // Several lines don't fit into the search, so they go to the field for lists.
@@ -118,6 +143,7 @@ on(search, "paste", (event) => {
   event.preventDefault();
   $("#by-list").open = true;
   $("#list-values").value = values;
+  lapse();
   $("#list-arg").focus();
 });
 

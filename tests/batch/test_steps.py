@@ -1,0 +1,160 @@
+"""The selection and its options survive each step of the console."""
+
+from datetime import UTC, datetime
+
+import pytest
+
+from awa.batch.continuing.continuation import submit_continuation
+from awa.batch.gates import approval
+from awa.batch.kinds import KINDS
+from awa.batch.pages.form import OPTION_FIELDS
+from awa.batch.submitting.submit import submit
+from awa.core.query.searching import search
+from awa.core.query.searching.search_words import WORDS
+from awa.dead_letters import service as dead_letters
+from tests.batch.kinds.states import end
+from tests.batch.kit import WORK, add_jobs, rows, run_to_end, undone
+
+NEW = "/operations/new"
+OPTIONS = {
+    "reason": "the gateway is back",
+    "max_rows_per_second": "2",
+    "priority": "3",
+    "trial": "1",
+    "min_success": "50%",
+}
+
+
+async def with_list(console, q, status=200, **fields):
+    page = await console.get(NEW, q=q, op_kind="cancel")
+    return await console.send(page, "/list", status, values="7\n8", **fields)
+
+
+def search_of(page):
+    return page.one(id="q").attributes["value"]
+
+
+@pytest.mark.parametrize("path", ["", "invoice"], ids=["ids", "values"])
+async def test_list_keeps_each_term_of_the_search(console, path):
+    examples = [word.example for word in WORDS if ":" in word.example]
+    for term in [*examples, "-id:1", "-arg:invoice=1", "arg:tenant=acme near:accept"]:
+        job_filter = search.parse(term, now=datetime.now(UTC)).filter
+        is_refused = path and job_filter.args_in
+        page = await with_list(console, term, 422 if is_refused else 200, arg=path)
+        if is_refused:
+            assert (search_of(page), page.one(id="list-values").text) == (term, "7 8")
+        elif not path and job_filter.ids:
+            assert search_of(page) == "id:7,8"
+            assert page.says(f"The list replaces {term}")
+        else:
+            assert search_of(page) == f"{term} {'arg:invoice=7,8' if path else 'id:7,8'}"
+
+
+async def test_list_of_ids_changes_only_the_jobs_of_the_search(conn, runner, client, console):
+    acme, _ = await add_jobs(conn, 2, args={"tenant": "acme"})
+    (globex,) = await add_jobs(conn, 1, args={"tenant": "globex"})
+    page = await console.get(NEW, q="arg:tenant=acme", op_kind="cancel")
+    page = await console.send(page, "/list", 200, values=f"{acme}\n{globex}")
+    await console.submit(await console.get(NEW, **page.form("/list").fields, check="1"), NEW)
+    await run_to_end(runner)
+    assert [job.id for job in await client.list_jobs(state="cancelled")] == [acme]
+
+
+async def test_each_link_and_form_of_a_preview_keeps_the_options(conn, console):
+    assert set(OPTIONS) == set(OPTION_FIELDS)
+    await add_jobs(conn, 3)
+    await end(conn, "default", "failed")
+    await add_jobs(conn, 1)
+    kept = OPTIONS | {"other_jobs": "9"}
+    spread = {"retry.spread_seconds": "60"}
+    page = await console.get(NEW, q="kind:work", op_kind="retry", check="1", **kept, **spread)
+    links = [link for link in page.one("main").all("a") if f"{NEW}?" in link.attributes["href"]]
+    assert len(links) >= 2
+    later = [await console.follow(link.attributes["href"].partition("#")[0]) for link in links]
+    later.append(await console.submit(page, "/check", op_kind="retry"))
+    later.append(await console.send(page, "/list", 200, values="1"))
+    for step in page, *later:
+        assert kept.items() <= step.form("/check").fields.items()
+
+
+async def test_dead_letters_are_retried_with_the_same_options(conn, console):
+    await dead_letters.enable(conn, "email", True)
+    for queue in "email", "sms":
+        await add_jobs(conn, 2, queue=queue)
+        await end(conn, queue, "failed")
+    page = await console.get(NEW, q="kind:work", op_kind="retry", check="1")
+    page = await console.submit(page, NEW, dead_letters="1", **OPTIONS)
+    assert page.one("select", name="priority").one("option", selected="").attributes["value"] == "3"
+    await console.submit(page, NEW, priority="3")
+    first, second = await rows(
+        conn,
+        "SELECT op_kind, reason, max_rows_per_second, priority, trial -> 'jobs' AS trial,"
+        " trial -> 'min_success' AS share FROM awa.batch_operations ORDER BY 1",
+    )
+    assert (first["max_rows_per_second"], first["trial"]) == (2, 1)
+    assert second == first | {"op_kind": "retry_from_dlq"}
+
+
+async def edit_in_two_parts(conn, runner):
+    await add_jobs(conn, 5)
+    await end(conn, "default", "failed")
+    first = await submit(conn, "edit_args", WORK, {"set": {"bucket": "new"}}, max_jobs=2)
+    await run_to_end(runner)
+    second = await submit_continuation(conn, first["id"])
+    await run_to_end(runner)
+    return first, second
+
+
+async def offered_retry(console, operation):
+    page = await console.get(f"/operations/{operation['id']}")
+    return await console.get(NEW, **page.form(f"{NEW}#check").fields)
+
+
+async def test_retry_of_repaired_jobs_covers_all_parts(conn, runner, console):
+    parts = await edit_in_two_parts(conn, runner)
+    for part in parts:
+        preview = await offered_retry(console, part)
+        assert preview.says("5 jobs will be")
+    await console.submit(preview, NEW)
+    await run_to_end(runner)
+    await end(conn, "default", "failed")
+    for part in parts:
+        assert not (await console.get(f"/operations/{part['id']}")).says("need a retry")
+
+
+@pytest.mark.parametrize(("restored", "jobs"), [(0, 3), (1, 2)])
+async def test_retry_of_repaired_jobs_leaves_out_an_undone_part(
+    conn, runner, console, restored, jobs
+):
+    parts = await edit_in_two_parts(conn, runner)
+    await undone(conn, runner, parts[restored])
+    for part in parts:
+        assert (await offered_retry(console, part)).says(f"{jobs} jobs will be")
+
+
+@pytest.mark.parametrize(
+    ("op_kind", "spec", "shown"),
+    [
+        ("edit_args", {"set": {"bucket": "new-eu"}}, ["new-eu"]),
+        ("edit_args", {"set": {"password": "hunter2"}}, ["password"]),
+        ("signal", {"name": "approved", "payload": {"limit": 750}}, ["750", "can't be undone"]),
+        ("cancel", {"running": True}, ["End their attempts now", "can't be undone"]),
+        ("discard", {}, ["can't be undone"]),
+    ],
+)
+async def test_approval_shows_the_new_values_and_what_is_final(conn, console, op_kind, spec, shown):
+    await approval.set_policy(conn, kinds=[op_kind])
+    await add_jobs(conn, 1)
+    operation = await submit(conn, op_kind, WORK, spec)
+    page = await console.get(f"/operations/{operation['id']}")
+    card = page.one(aria_labelledby="approval-head")
+    assert [text for text in shown if text not in card.text] == []
+    assert not list(card.all("details"))
+    assert "hunter2" not in page.html
+
+
+def test_approver_sees_each_field_of_each_kind():
+    for name, kind in KINDS.items():
+        operation = {"op_kind": name, "spec": dict.fromkeys(kind.model_fields, "x")}
+        assert len(approval.new_values(operation)) == len(kind.model_fields), name
+        assert kind.undoable or approval.warnings(operation), name
