@@ -80,7 +80,7 @@ async def test_each_link_and_form_of_a_preview_keeps_the_options(conn, console):
 async def test_dead_letters_are_retried_with_the_same_options(conn, console):
     await dead_letters.enable(conn, "email", True)
     for queue in "email", "sms":
-        await add_jobs(conn, 2, queue=queue)
+        await add_jobs(conn, 1, queue=queue)
         await end(conn, queue, "failed")
     page = await console.get(NEW, q="kind:work", op_kind="retry", check="1")
     page = await console.submit(page, NEW, dead_letters="1", **OPTIONS)
@@ -95,9 +95,14 @@ async def test_dead_letters_are_retried_with_the_same_options(conn, console):
     assert second == first | {"op_kind": "retry_from_dlq"}
 
 
+async def fail_five(conn):
+    for _ in range(5):
+        await end(conn, "default", "failed")
+
+
 async def edit_in_two_parts(conn, runner):
     await add_jobs(conn, 5)
-    await end(conn, "default", "failed")
+    await fail_five(conn)
     first = await submit(conn, "edit_args", WORK, {"set": {"bucket": "new"}}, max_jobs=2)
     await run_to_end(runner)
     second = await submit_continuation(conn, first["id"])
@@ -117,7 +122,7 @@ async def test_retry_of_repaired_jobs_covers_all_parts(conn, runner, console):
         assert preview.says("5 jobs will be")
     await console.submit(preview, NEW)
     await run_to_end(runner)
-    await end(conn, "default", "failed")
+    await fail_five(conn)
     for part in parts:
         assert not (await console.get(f"/operations/{part['id']}")).says("need a retry")
 
