@@ -21,6 +21,7 @@ from awa.core.query.searching import search, search_text
 from awa.core.query.searching.search import Search
 from awa.core.states import JobState
 from awa.core.units import times
+from awa.core.units.numbers import whole_number
 from awa.toolkit.http.forms import Form
 
 RATE_FIELD: Final = "max_rows_per_second"
@@ -32,7 +33,6 @@ OPTION_FIELDS: Final = (REASON_FIELD, RATE_FIELD, PRIORITY_FIELD, *TRIAL_FIELDS)
 """The fields of the last step that each later preview keeps, also that of the dead letters."""
 PRIVATE_FIELDS: Final = ("edit_args.set", "signal.payload")
 """These may contain secrets, so they are never part of a URL."""
-_SEPARATORS: Final = str.maketrans("", "", ",\N{NO-BREAK SPACE}\N{NARROW NO-BREAK SPACE}")
 
 
 def read_pace(form: Form) -> dict[str, Any]:
@@ -50,23 +50,20 @@ def trial_option(form: Form, op_kind: str) -> dict[str, float] | None:
     jobs, share = (form.get(name).strip() for name in TRIAL_FIELDS)
     if not jobs and not share:
         return None
-    digits = jobs.translate(_SEPARATORS)
-    if not (digits.isascii() and digits.isdecimal() and len(digits) < 10):
+    if (count := whole_number(jobs)) is None:
         raise invalid_field("trial.jobs", f"expected a number of jobs, got {jobs[:40]!r}")
-    option = read_trial(int(digits), share)
+    option = read_trial(count, share)
     new_trial(op_kind, option)
     return option
 
 
 def _whole(form: Form, field: str) -> int | None:
     """Parse an integer with optional separators. None for an empty text."""
-    text = form.get(field)
-    digits = text.strip().translate(_SEPARATORS)
-    if not digits:
+    if not (text := form.get(field).strip()):
         return None
-    if not (digits.isascii() and digits.isdecimal() and len(digits) <= 18):
+    if (number := whole_number(text)) is None:
         raise invalid_field(field, f"expected a whole number, got {text[:40]!r}")
-    return int(digits)
+    return number
 
 
 _GROUPS: Final = {

@@ -181,6 +181,9 @@ async def _page(
         and not full_check.spec.effect & Effect.MERGES
     ):
         first_step["which"] = replace(first_step["which"], eligible=Count(full_check.count.jobs))
+    if request.method == "POST":
+        fields: dict[str, Any] = {"q": operation.q, "op_kind": operation.op_kind}
+        request.state.address = url_for(request, "/operations/new", **fields, **operation.url_texts)
     return render(
         request,
         "batch/new_operation.html",
