@@ -106,7 +106,8 @@ async def edit_in_two_parts(conn, runner):
     first = await submit(conn, "edit_args", WORK, {"set": {"bucket": "new"}}, max_jobs=2)
     await run_to_end(runner)
     second = await submit_continuation(conn, first["id"])
-    await run_to_end(runner)
+    await run_to_end(runner)  # whose clock is ahead
+    await conn.execute("UPDATE awa.batch_operations SET finalized_at = now()")
     return first, second
 
 
