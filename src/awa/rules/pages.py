@@ -22,13 +22,13 @@ from awa.rules.defining.actions import ACTIONS, NEVER, Rule, expiry_words, holds
 from awa.rules.defining.definitions import DEFINITIONS
 from awa.rules.groups import labelled
 from awa.rules.reading.read import StoredRule
-from awa.toolkit.console.pages import PageRoute, go
+from awa.toolkit.console.pages import TYPED_FIELD, PageRoute, go, is_typed, must_be_typed
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import page_rows
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, served
 from awa.toolkit.http.fleet import target_of
-from awa.toolkit.http.forms import read_form
+from awa.toolkit.http.forms import Form, read_form
 from awa.toolkit.http.shares import Use
 
 # The form doesn't wait longer for its numbers, because it is used in emergencies.
@@ -84,6 +84,7 @@ async def create(request: Request) -> Response:
     if form.rule is None:
         return await _form_page(request, form, 422, **entered)
     try:
+        await _check_typed(request, form.rule, posted)
         rule = await service.create(
             target_of(request, Use.URGENT),
             form.action,
@@ -102,6 +103,41 @@ async def create(request: Request) -> Response:
     expiry = expiry_words(entered["expires_at"] or None, form.rule.lifetime)
     notice = "\n".join([f"The rule is in force {expiry}.", *warnings])
     return go(request, "/rules/{}", rule["id"], notice=notice)
+
+
+async def _check_typed(request: Request, rule: Rule, posted: Form) -> None:
+    """Raise ValidationError unless a rule that changes many jobs has been confirmed."""
+    if asked := posted.get("seen")[:18]:
+        is_word = posted.get(TYPED_FIELD).strip().lower() == asked
+        if not (is_word or (asked.isdecimal() and is_typed(posted, int(asked)))):
+            raise invalid_field(TYPED_FIELD, "That doesn't match. No rule was created.")
+    elif not holds_jobs(rule.spec.name) and _to_type(rule, await _preview(request, rule)):
+        raise invalid_field(TYPED_FIELD, "More jobs may match by now. No rule was created.")
+
+
+def _to_type(rule: Rule, preview: service.RulePreview | None) -> int | str | None:
+    """Return what confirms a large change: its number of jobs, or its verb if that is unknown."""
+    if holds_jobs(rule.spec.name):
+        return None
+    if preview is None:
+        return rule.spec.verbs.imperative.lower()
+    jobs = preview_outline(preview).jobs
+    return jobs if must_be_typed(jobs) else None
+
+
+async def _preview(request: Request, rule: Rule) -> service.RulePreview | None:
+    """Count the jobs of a rule. Returns None if that takes too long."""
+    try:
+        return await service.preview(
+            target_of(request, Use.SEARCH),
+            rule.spec.name,
+            rule.spec.to_json(),
+            rule.filter,
+            settings=served(request).settings,
+            max_ms=PREVIEW_MAX_MS,
+        )
+    except TooSlow:
+        return None
 
 
 async def _taken_jobs(databases: Databases, rule: StoredRule) -> list[str]:
@@ -237,19 +273,9 @@ async def _form_page(
     request: Request, form: RuleForm, status: int = 200, **entered: str
 ) -> Response:
     preview = None
-    is_slow = False
     if form.rule is not None:
         try:
-            preview = await service.preview(
-                target_of(request, Use.SEARCH),
-                form.action,
-                form.rule.spec.to_json(),
-                form.rule.filter,
-                settings=served(request).settings,
-                max_ms=PREVIEW_MAX_MS,
-            )
-        except TooSlow:
-            is_slow = True
+            preview = await _preview(request, form.rule)
         except ValidationError as error:  # only the database can check names and JSON paths
             form.rule = None
             problems = _problems(error, "")
@@ -268,7 +294,7 @@ async def _form_page(
         groups=preview and labelled(preview["spec"].get("per", ""), preview["groups"]),
         cost=preview and cost_words(preview.get("cost")),
         stops_all=preview and DEFINITIONS[preview["action"]].stops_all,
-        is_slow=is_slow,
+        to_type=form.rule and _to_type(form.rule, preview),
         frozen=form.rule and search_text.write(form.rule.filter),
         entered={"reason": "", "expires_at": "24h" if form.rule and form.rule.lifetime else NEVER}
         | entered,

@@ -36,12 +36,14 @@ async def approve(
     if request and approval.is_requested(request) and not out.as_json:
         facts = {
             "jobs": wording.selection(row),
+            **{f"change: {name.lower()}": text for name, text in approval.new_values(row).items()},
             "requested by": request["requested_by"],
             "reason": row["reason"],
             "needs approval": f"because {request['why']}",
         }
         breakdown = breakdown_lines(request["breakdown"] or {})
         out.show(Group(*breakdown, fields_table(facts), Text(approval.title(row), "bold")))
+        out.warn(approval.warnings(row))
         if out.can_ask and not yes:
             confirm(out, "Approve?")
     row = await session.call(service.approve, row["id"], reason=reason)
