@@ -53,6 +53,7 @@ from awa.toolkit.console.failures import example_error
 from awa.toolkit.console.pages import PageRoute, go, go_to
 from awa.toolkit.console.periods import REPAIRABLE_STATES
 from awa.toolkit.console.render import render
+from awa.toolkit.console.shown import shown
 from awa.toolkit.console.sorting import sort_of
 from awa.toolkit.fleet import Target
 from awa.toolkit.http.access import Right, needs
@@ -409,6 +410,8 @@ async def send_signal(request: Request, conn: Connection, job_id: int, form: For
     """Send a signal to the workflow."""
     name = form.required("name")
     actor = actor_of(request).name
+    if (step := shown(form, "step")) is not None:
+        await workflows.refuse_second_answer(conn, job_id, name, job_number(step))
     sent = await workflows.send_as_operator(conn, job_id, name, _payload(form), actor=actor)
     return "\n".join([f"The signal {name} has been sent.", *sent["warnings"]])
 
@@ -462,6 +465,7 @@ async def _job_page(
         same_cause = await _same_cause(conn, job)
         is_dead_letter = await dead_letters.is_dead_letter(conn, job_id)
         stack = await live_status.stack_of(conn, job)
+        latest_step = await workflows.latest_step(conn, job_id)
         workflow = await workflows.of_job(conn, job, cursor=steps, mask=mask_of(request))
         children = [step["children"] for step in workflow["steps"]] if workflow else []
         child_ids = [child["first_id"] for child in children if child]
@@ -475,6 +479,7 @@ async def _job_page(
         wait=wait,
         stack=stack,
         workflow=workflow,
+        latest_step=latest_step,
         child_reasons=child_reasons,
         parent=workflows.parent_of(job),
         context_values=context_values(job["metadata"]),

@@ -10,7 +10,12 @@ if TYPE_CHECKING:
     from awa.workflows.hidden import hidden_steps
     from awa.workflows.metrics import health_query, set_gauges
     from awa.workflows.read import add_waits, awaits_turn, of_job, parent_of, waits
-    from awa.workflows.signals import remove_signal, send_as_operator
+    from awa.workflows.signals import (
+        latest_step,
+        refuse_second_answer,
+        remove_signal,
+        send_as_operator,
+    )
 else:
     __getattr__, __dir__ = lazy.exports(
         globals(),
@@ -20,7 +25,12 @@ else:
             "awa.workflows.hidden": ["hidden_steps"],
             "awa.workflows.metrics": ["health_query", "set_gauges"],
             "awa.workflows.read": ["add_waits", "awaits_turn", "of_job", "parent_of", "waits"],
-            "awa.workflows.signals": ["remove_signal", "send_as_operator"],
+            "awa.workflows.signals": [
+                "latest_step",
+                "refuse_second_answer",
+                "remove_signal",
+                "send_as_operator",
+            ],
         },
     )
 
@@ -31,8 +41,10 @@ __all__ = [
     "blocker",
     "health_query",
     "hidden_steps",
+    "latest_step",
     "of_job",
     "parent_of",
+    "refuse_second_answer",
     "remove_signal",
     "send_as_operator",
     "set_gauges",

@@ -114,6 +114,43 @@ SELECT s.signal_id, s.refused
                        %(by)s::text, %(idempotency_key)s::text, %(classes)s::text) s
 
 
+-- name: latest_step
+-- Returns the id of the latest entry of a journal, or the lowest id if it is empty.
+-- index: workflow_steps (workflow_id, key)
+-- bound: the entries of the workflow
+-- params: job_id
+SELECT coalesce(max(s.id), 1)
+  FROM (SELECT x.id FROM awa.workflow_steps x WHERE x.workflow_id = %(job_id)s OFFSET 0) s
+
+
+-- name: lock_wait
+-- Locks a waiting workflow, so that operators answer it one after the other. Returns the signals
+-- that would end its wait for this name: the others too, if they race.
+-- index: deferred_jobs primary key
+-- params: job_id, name
+SELECT ARRAY(SELECT n #>> '{}' FROM jsonb_path_query(d.metadata, '$._awa_awaits.signals[*]') n
+              WHERE n #>> '{}' = %(name)s OR d.metadata -> '_awa_awaits' ? 'race') AS names
+  FROM awa.deferred_jobs d
+ WHERE d.job_id = %(job_id)s AND d.state = 'scheduled' FOR NO KEY UPDATE
+
+
+-- name: answers_since
+-- Returns the latest of these signals that the workflow hasn't looked at, or has received after a
+-- step. A row of nulls means that such a wait has timed out or begun since that step.
+-- index: workflow_steps (workflow_id, key), workflow_signals primary key
+-- bound: the entries and signals of the workflow
+-- params: job_id, names, step
+SELECT g.name, g.sent_by, g.sent_at
+  FROM (SELECT u.id FROM awa.unreceived_signals(%(job_id)s) u WHERE u.name = ANY (%(names)s::text[])
+        UNION ALL
+        SELECT s.signal_id FROM awa.workflow_steps s
+         WHERE s.workflow_id = %(job_id)s AND s.id > %(step)s::bigint
+           AND s.type IN ('receive', 'signal', 'timeout')
+           AND substr(awa.step_name(s.key), length('receive:') + 1) = ANY (%(names)s::text[])) a
+  LEFT JOIN awa.workflow_signals g ON g.workflow_id = %(job_id)s AND g.id = a.id
+ ORDER BY g.id DESC NULLS LAST LIMIT 1
+
+
 -- name: remove_signal
 -- Marks a signal that hasn't been received as removed. Returns its name.
 -- bound: as awa.kept_signals

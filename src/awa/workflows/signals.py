@@ -6,7 +6,8 @@ from awa.core.checks import JOB_ID_MAX, check_actor, check_whole_number
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.engine import change as engine
-from awa.core.errors import NotFound
+from awa.core.errors import Conflict, NotFound
+from awa.core.units.formatting import exact_time
 from awa.workflows.read import waits
 from awa.workflows.service import send_signal
 
@@ -43,6 +44,29 @@ async def send_as_operator(
             f"Job {job_id} isn't waiting for this signal now, but keeps it for later.{now}"
         )
     return {"id": signal_id, "job_id": job_id, "name": name, "warnings": warnings}
+
+
+async def latest_step(conn: Connection, job_id: int) -> int:
+    """Return how far a workflow has come. Read it before the wait that an operator is shown."""
+    return int(await run.value(conn, "workflows/latest_step", {"job_id": job_id}))
+
+
+async def refuse_second_answer(conn: Connection, job_id: int, name: str, seen_step: int) -> None:
+    """Raise Conflict if the wait at the time of a `latest_step` has an answer or is over.
+
+    The signal would answer the workflow's next wait. Otherwise, send it in the same transaction.
+    """
+    wait = await run.row(conn, "workflows/lock_wait", {"job_id": job_id, "name": name})
+    awaited = wait["names"] if wait else []
+    params = {"job_id": job_id, "names": [name, *awaited], "step": seen_step}
+    answer = await run.row(conn, "workflows/answers_since", params)
+    if answer and answer["name"]:
+        raise Conflict(
+            f"your signal wasn't sent, because {answer['sent_by']} has already sent "
+            f"“{answer['name']}” at {exact_time(answer['sent_at'])}"
+        )
+    if answer or name not in awaited:
+        raise Conflict("your signal wasn't sent, because the workflow has continued meanwhile")
 
 
 async def remove_signal(conn: Connection, job_id: int, signal_id: int, *, actor: str | None) -> str:
