@@ -6,6 +6,7 @@ from fastapi import Path, Query, Request, Response
 from pydantic import BaseModel, Field, StrictBool, StrictStr
 
 from awa.core.checks import PAGE_DEFAULT_ROWS, PAGE_MAX_ROWS
+from awa.core.db.run import Connection
 from awa.cron import backfill, bulk_changes, history, service
 from awa.cron.backfill import Backfill
 from awa.cron.bulk_changes import Action, Change, CronChange
@@ -187,12 +188,13 @@ async def apply_change(
     )
 
 
-async def remove_one(request: Request, name: str) -> CronJob:
+async def remove_one(
+    request: Request, conn: Connection, name: str, reason: str | None = None
+) -> CronJob:
     """Delete a schedule. Only admins may delete a schedule that was declared in code."""
-    async with changing(request) as conn:
-        if await service.app_of(conn, check_schedule_name(name)):
-            served(request).access.check_right(actor_of(request), Right.ADMIN)
-        return await service.remove(conn, name)
+    if await service.app_of(conn, check_schedule_name(name)):
+        served(request).access.check_right(actor_of(request), Right.ADMIN)
+    return await service.remove(conn, name, reason=reason)
 
 
 @router.get("/{name:name}", summary="Get", **like(_HISTORY, 404))
@@ -275,4 +277,5 @@ async def trigger_schedule(
 @needs(Right.CHANGE)
 async def remove_schedule(request: Request, name: ScheduleName) -> CronJob:
     """Delete a dynamic schedule, but not its jobs. Admins can also delete a retired schedule."""
-    return await remove_one(request, name)
+    async with changing(request) as conn:
+        return await remove_one(request, conn, name)

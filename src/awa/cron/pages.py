@@ -5,13 +5,14 @@ from typing import Any, Final, cast, get_args
 from fastapi import APIRouter, Request, Response
 
 from awa import batch
-from awa.core.errors import ValidationError, invalid_field
+from awa.core.errors import Conflict, ValidationError, invalid_field
 from awa.core.query.searching.search_words import instant
 from awa.cron import api, backfill, bulk_changes, history, service, waiting_jobs, wording
 from awa.cron.bulk_changes import Action, Change
 from awa.cron.times import local_time, pause_time
 from awa.toolkit.console.pages import PageRoute, go
-from awa.toolkit.console.render import render
+from awa.toolkit.console.render import render, sentence
+from awa.toolkit.console.shown import shown
 from awa.toolkit.console.sorting import page_rows
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading
@@ -224,18 +225,54 @@ async def pause(request: Request) -> Response:
     name = (await read_form(request)).required("name")
     async with changing(request) as conn:
         row = await service.pause(conn, name, actor_of(request).name)
-    notice = f"The schedule {name} is paused."
     if warnings := row.get("warnings"):  # it was paused already
-        return _to_list(request, "\n".join([notice, *warnings]))
-    return _to_list(request, f"{notice} {waiting_jobs.search_advice(row['kind'])}")
+        return _to_list(request, "\n".join(["", *warnings]))
+    advice = waiting_jobs.search_advice(row["kind"])
+    return _to_list(request, f"The schedule {name} is paused. {advice}")
+
+
+@router.get("/cron/remove")
+@needs(Right.CHANGE)
+async def remove_page(request: Request, name: str) -> Response:
+    """Ask before removing a schedule."""
+    return await _remove_page(request, name)
+
+
+async def _remove_page(
+    request: Request, name: str, refusal: str = "", reason: str = ""
+) -> Response:
+    async with reading(request) as conn:
+        row = await service.get(conn, name)
+    return render(
+        request,
+        "cron/remove.html",
+        status=409 if refusal else 200,
+        row=row,
+        shown={"version": _version(row)},
+        place=_place(request),
+        refusal=refusal,
+        reason=reason,
+    )
+
+
+def _version(row: service.CronJob) -> str:
+    """Return a text that changes with the definition. A change of many keeps `declared_at`."""
+    return f"{row['declared_at'].timestamp()} {row['kind']} {row['queue']}"
 
 
 @router.post("/cron/remove")
 @needs(Right.CHANGE)
 async def remove(request: Request) -> Response:
-    """Delete a dynamic or retired schedule."""
-    name = (await read_form(request)).required("name")
-    row = await api.remove_one(request, name)
+    """Delete a dynamic or retired schedule, unless it has changed since the question."""
+    form = await read_form(request)
+    name = form.required("name")
+    try:
+        async with changing(request) as conn:
+            row = await api.remove_one(request, conn, name, form.get("reason"))
+            if shown(form, "version") not in (None, _version(row)):  # this rolls the removal back
+                raise Conflict("nothing was removed, because the schedule has changed meanwhile")
+    except Conflict as refused:
+        return await _remove_page(request, name, sentence(refused.message), form.get("reason"))
     advice = waiting_jobs.search_advice(row["kind"])
     return _to_list(request, f"The schedule {name} was removed. {advice}")
 
@@ -254,6 +291,8 @@ async def resume(request: Request) -> Response:
 
 def _to_list(request: Request, notice: str) -> Response:
     """Go back to the page of the list that had the button."""
-    query = request.query_params
-    place = {name: query.get(name) for name in ("search", "kind", "cursor")}
-    return go(request, "/cron", notice=notice, **place)
+    return go(request, "/cron", notice=notice, **_place(request))
+
+
+def _place(request: Request) -> dict[str, Any]:
+    return {name: request.query_params.get(name) for name in ("search", "kind", "cursor")}

@@ -25,7 +25,6 @@ from awa.core.job import Job
 from awa.core.logs import Log
 from awa.core.options import DEFAULTS, EXPIRES_KEY, SEQUENTIAL_KEY, TIMEOUT_KEY, JobOptions
 from awa.core.paging import BY_NAME
-from awa.core.query.searching.search_words import instant
 from awa.core.rows import Result
 from awa.core.telemetry.metrics import Counter
 from awa.cron import declarations
@@ -34,6 +33,7 @@ from awa.cron.schedule import DYNAMIC_APP, Missed, check_schedule_name, explain
 from awa.cron.ticks import Bounds, latest_tick, next_ticks
 from awa.toolkit import merge
 from awa.toolkit.fleet import takes_target
+from awa.toolkit.pauses import earlier_pause
 
 log = Log("awa")
 
@@ -366,11 +366,7 @@ async def pause(
         changed = await run.rows(conn, "cron/pause", params)
         row = await get(conn, name)
     if not changed and row["paused_at"]:
-        warning = (
-            f"It was already paused by {row['paused_by'] or 'somebody'} at "
-            f"{instant(row['paused_at'])}. Your pause isn't recorded, and ends with that one."
-        )
-        row["warnings"] = [warning]
+        row["warnings"] = [earlier_pause(row)]
     return row
 
 

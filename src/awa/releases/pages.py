@@ -10,6 +10,7 @@ from awa.toolkit.http.context import actor_of
 from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.forms import read_form
 from awa.toolkit.http.shares import Use
+from awa.toolkit.pauses import dropped_pause
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
@@ -29,9 +30,12 @@ async def pause(request: Request) -> Response:
     """Pause the workers of a release."""
     form = await read_form(request)
     release = form.required("release")
+    actor = actor_of(request).name
     async with target_of(request, Use.URGENT) as target:
-        row = await service.pause(target, release, actor_of(request).name, form.get("reason"))
+        row = await service.pause(target, release, actor, form.get("reason"))
     notice = f"The workers of the release {release} claim no more jobs. Running jobs finish."
+    if dropped_pause(row, actor, form.get("reason")):
+        notice = ""
     return go(request, "/releases", notice="\n".join([notice, *row.get("warnings", ())]))
 
 

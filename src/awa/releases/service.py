@@ -16,6 +16,7 @@ from awa.core.query.advising import remarks
 from awa.core.rows import Result
 from awa.toolkit import merge
 from awa.toolkit.fleet import Target
+from awa.toolkit.pauses import dropped_pause
 
 UNSERVED_SHOWN_COUNT: Final = 10
 
@@ -80,7 +81,8 @@ async def pause(
     async def work(_: str, conn: Connection) -> tuple[Row, list[str]]:
         await run.count(conn, "releases/pause", params)
         paused = await run.rows(conn, "releases/paused")
-        return await _read(conn, release), list(_unserved(paused, release))
+        row = await _read(conn, release)
+        return row, [*dropped_pause(row, paused_by, reason), *_unserved(paused, release)]
 
     outcome = (await gather(target, work)).check()
     row = _combined(

@@ -120,7 +120,7 @@ CREATE OR REPLACE FUNCTION awa.remove_schedule(p_name text, p_actor text, p_reas
 RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    queue text;
+    removed awa.cron_jobs;
 BEGIN
     PERFORM awa.require_read_committed();
     -- A worker that is starting has the lock until its declaration is stored.
@@ -128,9 +128,16 @@ BEGIN
     DELETE FROM awa.cron_jobs c
      WHERE c.name = p_name AND (c.app = '' OR c.retired_at IS NOT NULL
            AND NOT EXISTS (SELECT FROM awa.live_schedules() l WHERE l.name = p_name))
-    RETURNING coalesce(c.options ->> 'queue', 'default') INTO queue;
+    RETURNING c.* INTO removed;
     IF NOT FOUND THEN RETURN false; END IF;
     DELETE FROM awa.cron_declarations d WHERE d.name = p_name;
-    PERFORM awa.add_event('schedule.removed', p_name, ARRAY[queue], NULL, p_actor, p_reason);
+    -- The timeline has no personal data, so the arguments, tags, metadata and keys are left out.
+    PERFORM awa.add_event(
+        'schedule.removed', p_name, ARRAY[coalesce(removed.options ->> 'queue', 'default')],
+        awa.only_keys(to_jsonb(removed),
+                      '{app,cron_expr,every_s,timezone,missed,jitter_s,start_at,end_at}')
+        || '{"queue": "default"}'
+        || awa.only_keys(removed.options, '{kind,queue,priority,max_attempts}'),
+        p_actor, p_reason);
     RETURN true;
 END $$;
