@@ -46,11 +46,11 @@ async def test_settings_that_are_changed_with_sql_appear(client, conn):
     await conn.execute("DELETE FROM awa.queue_meta")
 
     assert [event["description"] for event in await events(client)] == [
-        "Changed the limits of the queue a: it runs at most 3 jobs at once",
+        "Changed the limits of the queue a: it runs at most 3 jobs at once (before: no limit)",
         "Paused the queue a",
         "Configured the queue a: it keeps dead letters",
         "Resumed the queue a",
-        "Changed the limits of the queue a: it has no limit",
+        "Changed the limits of the queue a: it has no limit (before: runs at most 3 jobs at once)",
         "Configured the queue a: it no longer keeps dead letters",
     ]
 

@@ -10,7 +10,7 @@ from fastapi import APIRouter, Request, Response
 from awa import batch, rules, timeline
 from awa.core.checks import check_queue
 from awa.core.db.reading import clock
-from awa.core.errors import ValidationError
+from awa.core.errors import Conflict, ValidationError
 from awa.core.options import check_run_at
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import count as query
@@ -29,17 +29,20 @@ from awa.toolkit.console.context import database_url, operation_url, queue_url
 from awa.toolkit.console.history_card import history_card
 from awa.toolkit.console.pages import PageRoute, go_to, is_confirmed, must_be_typed
 from awa.toolkit.console.render import render
+from awa.toolkit.console.shown import as_texts, edited, refuse_overwriting
 from awa.toolkit.console.sorting import page_rows
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading, served
 from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.forms import Form, read_form
 from awa.toolkit.http.shares import Use
+from awa.toolkit.pauses import dropped_pause
 
 # If the number of jobs grew by more than this share since the page was shown, the page asks
 # again.
 DRIFT_SHARE: Final = 0.1
 DRIFT_LEAST_JOBS: Final = 100
+LIMIT_LABELS: Final = {"max_running": "Running jobs", "rate": "Start rate"}
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
@@ -61,6 +64,8 @@ async def pause(request: Request) -> Response:
     actor = actor_of(request).name
     queue = await service.pause(target, name, actor, form.get("reason"))
     notice = f"The queue {name} is paused. Running jobs finish."
+    if dropped_pause(queue, actor, form.get("reason")):
+        notice = ""
     return _return_to_page(request, name, "\n".join([notice, *_for_notice(queue)]))
 
 
@@ -194,31 +199,43 @@ async def limits_page(request: Request, name: str) -> Response:
 @router.post("/queue/limits")
 @needs(Right.CHANGE)
 async def set_limits(request: Request) -> Response:
-    """Set both limits. An empty field removes one."""
+    """Set the limits that were edited. An empty field removes one."""
     form = await read_form(request)
     name = check_queue(form.required("queue"))
     try:
-        changes = _read(form)
+        async with changing(request) as conn:
+            current = _limit_texts(await service.locked_limits(conn, name))
+            refuse_overwriting(form, current, LIMIT_LABELS)
+            if not (texts := edited(form, current)):
+                return go_to(request, queue_url(request, name), notice="Nothing was changed.")
+            limits = await service.set_limits(conn, name, _read(texts))
+    except Conflict as refused:
+        return await _page(request, name, status=409, form=form, refusal=refused.message)
     except ValidationError as refused:
         problems = {
             problem.field if problem.field == "max_running" else "rate": problem.message
             for problem in refused.fields
         }
         return await _page(request, name, status=422, form=form, problems=problems)
-    async with changing(request) as conn:
-        limits = await service.set_limits(conn, name, changes)
     lines = [f"The queue {name} {limit_words(limits)}.", *_for_notice(limits)]
     return go_to(request, queue_url(request, name), notice="\n".join(lines))
 
 
-def _read(form: Form) -> dict[str, Any]:
-    most = form.get("max_running").strip()
-    if re.fullmatch(r"\d{1,3}(,\d{3})+", most):
-        most = most.replace(",", "")
-    max_running = int(most) if most.isdecimal() else most or None
-    rate = form.get("rate").strip()
-    jobs, period_s = read_rate(rate) if rate else (None, None)
-    return queue_limits(max_running, jobs, period_s)  # type: ignore[arg-type]  # it rejects text
+def _limit_texts(limits: Mapping[str, Any]) -> dict[str, str]:
+    rate = limits["rate_limit"] and rate_words(limits["rate_limit"], limits["rate_period_s"])
+    return as_texts({"max_running": limits["max_running"], "rate": rate})
+
+
+def _read(texts: Mapping[str, str]) -> dict[str, Any]:
+    limits: dict[str, Any] = {}
+    if (most := texts.get("max_running")) is not None:
+        if re.fullmatch(r"\d{1,3}(,\d{3})+", most):
+            most = most.replace(",", "")
+        limits["max_running"] = int(most) if most.isdecimal() else most or None
+    if (rate := texts.get("rate")) is not None:
+        jobs, period_s = read_rate(rate) if rate else (None, None)
+        limits |= {"rate_limit": jobs, "rate_period_seconds": period_s}
+    return queue_limits(**limits)
 
 
 async def _page(
@@ -228,20 +245,20 @@ async def _page(
     status: int = 200,
     form: Form | None = None,
     problems: Mapping[str, str] | None = None,
+    refusal: str | None = None,
 ) -> Response:
     async with reading(request) as conn:
         queue = await read.detail(conn, name)
         share = await service.share_words(conn, name)
-    jobs = queue["rate_limit"]
-    period_s = queue["rate_period_s"]
-    rate = rate_words(jobs, period_s) if jobs and period_s else ""
+    current = _limit_texts(queue)
     return render(
         request,
         "queues/queue_limits.html",
         status=status,
         queue=queue,
-        max_running=form.get("max_running") if form else queue["max_running"] or "",
-        rate=form.get("rate") if form else rate,
+        shown=current,
+        texts=current | (edited(form, current) if form else {}),
+        refusal=refusal,
         problems=problems or {},
         share=share,
     )

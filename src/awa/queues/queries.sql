@@ -238,6 +238,14 @@ SELECT awa.own_share(m.max_running, m.running_divided_by) AS max_running,
         OR awa.own_share(m.rate_limit, m.rate_divided_by) < m.rate_limit)
 
 
+-- name: lock_limits
+-- Returns the limits of a queue, and keeps others from changing them until the transaction ends.
+-- index: queue_meta primary key
+-- params: queue
+SELECT m.max_running, m.rate_limit, m.rate_period_s FROM awa.queue_meta m
+ WHERE m.queue = %(queue)s FOR NO KEY UPDATE
+
+
 -- name: set_queue_limits
 -- Sets how many jobs of a queue may run at once and start within a period. Null removes a limit.
 -- params: queue, set_max_running and set_rate (false: leave as it is), max_running, rate_limit,

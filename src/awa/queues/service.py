@@ -27,6 +27,7 @@ from awa.core.units import rates
 from awa.core.units.formatting import limit_words
 from awa.toolkit import merge
 from awa.toolkit.fleet import takes_target
+from awa.toolkit.pauses import dropped_pause
 
 MAX_RUNNING_MAX: Final = 1_000_000
 RATE_LIMIT_MAX: Final = 1_000_000
@@ -139,11 +140,12 @@ def _period(seconds: Any, field: str) -> float:
 async def pause(
     conn: Connection, queue: str, paused_by: str | None = None, reason: str | None = None
 ) -> QueueSettings:
-    """Pause a queue. Pausing it again keeps the first actor and reason."""
+    """Pause a queue. Pausing it again keeps the first actor and reason, and warns."""
     by = None if paused_by is None else check_actor(paused_by, field="paused_by")
     params = {"paused_by": by, "reason": check_reason(reason)}
     settings = await _configure(conn, "queues/pause_queue", queue, params)
-    return _with_warnings(settings, await taken_jobs(conn, settings))
+    warnings = dropped_pause(settings, by, reason) + await taken_jobs(conn, settings)
+    return _with_warnings(settings, warnings)
 
 
 @takes_target(merge.row)
@@ -190,6 +192,12 @@ async def set_limits(
     async with because(conn, reason):
         settings = await _configure(conn, "queues/set_queue_limits", queue, params)
     return _with_warnings(settings, await taken_jobs(conn, settings))
+
+
+async def locked_limits(conn: Connection, queue: str) -> Row:
+    """Return the limits of a queue, which then can't change until the transaction ends."""
+    row = await run.row(conn, "queues/lock_limits", {"queue": queue})
+    return row or dict.fromkeys(("max_running", "rate_limit", "rate_period_s"))
 
 
 @takes_target()

@@ -8,11 +8,12 @@ from typing import Any, Final
 from fastapi import APIRouter, Request, Response
 
 from awa.batch import preview_outline
-from awa.core.errors import Forbidden, TooSlow, ValidationError, invalid_field
+from awa.core.errors import Conflict, Forbidden, TooSlow, ValidationError, invalid_field
 from awa.core.fleet.gather import Databases
 from awa.core.query.filter import JobFilter
+from awa.core.query.rule_changes import rule_change_words
 from awa.core.query.searching import search, search_text
-from awa.core.units.formatting import rate_words
+from awa.core.units.formatting import exact_time, rate_words
 from awa.core.units.rates import read_rate
 from awa.core.units.times import DURATION_EXAMPLES, duration
 from awa.core.warning_codes import Code, without
@@ -24,6 +25,7 @@ from awa.rules.groups import labelled
 from awa.rules.reading.read import StoredRule
 from awa.toolkit.console.pages import TYPED_FIELD, PageRoute, go, is_typed, must_be_typed
 from awa.toolkit.console.render import render
+from awa.toolkit.console.shown import as_texts, edited, refuse_overwriting
 from awa.toolkit.console.sorting import page_rows
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, served
@@ -157,8 +159,6 @@ async def rule_page(request: Request, id: str, cursor: str | None = None) -> Res
     databases = target_of(request)
     rule = await service.get(databases, id)
     jobs, more = await service.jobs_page(databases, id, limit=page_rows(request), cursor=cursor)
-    spec = rule["spec"]
-    rate = spec.get("rate_limit") and rate_words(spec["rate_limit"], spec["rate_period_seconds"])
     try:
         text = search_text.write(rule["filter"])
     except ValidationError:  # a hidden value
@@ -171,7 +171,8 @@ async def rule_page(request: Request, id: str, cursor: str | None = None) -> Res
         taken_jobs=await _taken_jobs(databases, rule),
         holds=holds_jobs(rule["action"]),
         fields=_changeable(rule["action"]),
-        texts=spec | {"rate": rate or ""},
+        texts=_texts(rule),
+        change_words=rule_change_words,
         jobs=jobs,
         cursor=cursor,
         next_cursor=more,
@@ -181,20 +182,31 @@ async def rule_page(request: Request, id: str, cursor: str | None = None) -> Res
 @router.post("/rules/{id}/change")
 @needs(Right.CHANGE)
 async def change(request: Request, id: str) -> Response:
-    """Change a rule's expiry, limits or thresholds."""
+    """Change a rule's expiry, limits or thresholds, as far as they were edited."""
     posted = await read_form(request)
     stored = await service.get(target_of(request), id)
-    names = [name for name, _, _ in _changeable(stored["action"])]
-    texts = {name: text for name in names if (text := posted.get(name).strip())}
+    labels = {name: label for name, label, _ in _changeable(stored["action"])}
+    current = _texts(stored)
+    expiry = posted.get("expires_at").strip() or None
+    if expiry is None:  # its field starts empty
+        del current["expires_at"]
+    try:
+        refuse_overwriting(posted, current, labels | {"expires_at": "Expiry"})
+    except Conflict as refused:
+        return go(request, "/rules/{}", id, notice=f"\n{refused.message}")
+    current.pop("expires_at", None)
+    edits = edited(posted, current) if any(name in posted for name in ("spec", *labels)) else {}
+    if labels and "spec" in posted and not (edits or expiry or stored.get("missing")):
+        return go(request, "/rules/{}", id, notice="Nothing was changed.")
+    texts = {name: text for name, text in (current | edits).items() if text}
     texts |= {"per": stored["spec"]["per"]} if "per" in stored["spec"] else {}
-    has_spec = names and any(name in posted for name in ("spec", *names))
-    cleared = {"cost": None} if "cost" in names and "cost" in posted else {}
+    cleared = {"cost": None} if "cost" in edits and "cost" in posted else {}
     rule = await service.change(
         target_of(request, Use.URGENT),
         id,
-        spec=cleared | _spec(stored["action"], texts) if has_spec else None,
+        spec=cleared | _spec(stored["action"], texts) if edits else None,
         settings=served(request).settings,
-        expires_at=posted.get("expires_at").strip() or None,
+        expires_at=expiry,
         actor=actor_of(request).name,
     )
     return go(request, "/rules/{}", id, notice="\n".join(["Saved.", *rule["warnings"]]))
@@ -251,6 +263,15 @@ def _read(request: Request, fields: Mapping[str, str]) -> RuleForm:
 def _changeable(action: str) -> list[tuple[str, str, str]]:
     inputs = DEFINITIONS[action].inputs if is_adjustable(action) else ()
     return [entry for entry in inputs if entry[0] != "per"]
+
+
+def _texts(rule: StoredRule) -> dict[str, str]:
+    """Return the values that the form of a rule can change."""
+    spec = rule["spec"]
+    rate = spec.get("rate_limit") and rate_words(spec["rate_limit"], spec["rate_period_seconds"])
+    values = {name: (spec | {"rate": rate}).get(name) for name, _, _ in _changeable(rule["action"])}
+    expiry = exact_time(rule["expires_at"]) if rule["expires_at"] else NEVER
+    return as_texts(values | {"expires_at": expiry})
 
 
 def _spec(action: str, texts: Mapping[str, str]) -> dict[str, Any]:

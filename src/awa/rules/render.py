@@ -4,6 +4,7 @@ from typing import Any, Final
 
 from awa.core.command import Command
 from awa.core.db.run import Row
+from awa.core.query.rule_changes import rule_change_words
 from awa.core.units.formatting import exact_time, quantity, with_login
 from awa.rules.defining.actions import holds_jobs
 from awa.rules.reading.read import StoredRule
@@ -93,4 +94,6 @@ def _event(event: Row) -> str:
     if "words" in event:
         return f"{happened}: {event['words']}"
     reason = f": “{event['reason']}”" if event["reason"] else ""
+    if changes := rule_change_words(event["changes"]):
+        happened += f" ({changes})"
     return f"{happened} by {with_login(event['actor'], event['login'])}{reason}"

@@ -8,6 +8,7 @@ from awa import batch
 from awa.core.errors import ValidationError
 from awa.core.query.fields import FIELDS
 from awa.core.query.recorded_changes import RecordedChange
+from awa.core.query.rule_changes import rule_change_words
 from awa.core.query.rule_values import value_event_words
 from awa.core.query.searching import search_text
 from awa.core.units.formatting import exact_span, format_span, limit_words, quantity, with_login
@@ -141,7 +142,7 @@ def actor_words(event: Mapping[str, Any]) -> str:
 def _details(action: str, details: Mapping[str, Any]) -> str:
     match action.split("."):
         case ["queue", "limited"]:
-            return f"it {limit_words(details)}"
+            return _limit_changes(details)
         case ["queue", "configured"] | ["policy", _]:
             return setting_words(
                 {name: value for name, value in details.items() if name != "before"}
@@ -155,19 +156,36 @@ def _details(action: str, details: Mapping[str, Any]) -> str:
             return _outcome(details)
         case ["rule", _] if "value" in details:
             return value_event_words(action, details)
+        case ["rule", "changed"] if changes_words := rule_change_words(details.get("changes")):
+            return f"{_selection(details)}; {changes_words}"
         case ["operation" | "rule", _] if "filter" in details:
             return _selection(details)
         case ["worker" | "release" | "database", _]:
             return _of_workers(action, details)
-        case ["schedule", "backfilled"]:
-            return quantity(details["ticks"], "missed tick")
-        case ["schedule", "created" | "changed"] if details.get("every_s"):
-            return f"every {exact_span(details['every_s'])}"
-        case ["schedule", "created" | "changed"]:
-            return f"{details['cron_expr']} ({details['timezone']})"
+        case ["schedule", happened]:
+            return _of_schedule(happened, details)
         case ["job", "moved" | "reprioritised" | "rescheduled" | "signalled"]:
             return RecordedChange.decode(str(details["change"])).details
     return ""
+
+
+def _limit_changes(details: Mapping[str, Any]) -> str:
+    before = limit_words(details["before"]) if "before" in details else ""
+    return f"it {limit_words(details)}" + (before and f" (before: {before.removeprefix('has ')})")
+
+
+def _of_schedule(happened: str, details: Mapping[str, Any]) -> str:
+    if happened == "backfilled":
+        return quantity(details["ticks"], "missed tick")
+    if happened == "removed" and "kind" in details:
+        return f"{_times(details)}, kind {details['kind']}, queue {details['queue']}"
+    return _times(details) if happened in ("created", "changed") else ""
+
+
+def _times(schedule: Mapping[str, Any]) -> str:
+    if schedule.get("every_s"):
+        return f"every {exact_span(schedule['every_s'])}"
+    return f"{schedule['cron_expr']} ({schedule['timezone']})"
 
 
 def _of_many_schedules(verb: str, search: str, details: Mapping[str, Any]) -> str:

@@ -32,13 +32,14 @@ from awa.batch.undoing.undo import why_not_undoable
 from awa.batch.watching import statuses, unmatched_values
 from awa.batch.watching.progress import OperationStatus
 from awa.core.checks import check_reason
-from awa.core.errors import TooSlow, ValidationError
+from awa.core.errors import Conflict, TooSlow, ValidationError
 from awa.core.query.filter import JobFilter
 from awa.core.query.listed import with_named_ids
 from awa.core.query.searching import search_text
 from awa.toolkit.console.failures import example_error
 from awa.toolkit.console.pages import PageRoute, go
 from awa.toolkit.console.render import render
+from awa.toolkit.console.shown import as_texts, edited, refuse_overwriting
 from awa.toolkit.console.sorting import page_rows
 from awa.toolkit.fleet import Target
 from awa.toolkit.http.access import Right, needs
@@ -46,11 +47,13 @@ from awa.toolkit.http.context import served
 from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.forms import read_form
 from awa.toolkit.http.openapi import ReasonBody
+from awa.toolkit.http.shares import Use
 
 PAGE_ROWS: Final = 25
 # Operations in progress come first, those that haven't started last.
 _ACTIVE_ORDER: Final = ("running", "scanning", "cancelling", "paused", "pending")
 _ENDED: Final = ("completed", "cancelled", "failed")
+_PACE_LABELS: Final = {"max_rows_per_second": "Maximum jobs per second", "priority": "Priority"}
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
@@ -296,7 +299,19 @@ async def answer(request: Request, operation_id: str) -> Response:
 @needs(Right.CHANGE)
 async def pace(request: Request, operation_id: str) -> Response:
     """Change the rate (empty: no limit) and the priority."""
-    after = await _change(request, operation_id, **read_pace(await read_form(request)))
+    form = await read_form(request)
+    async with target_of(request, Use.URGENT) as target:
+        stored = await service.get(target, operation_id)
+    current = as_texts({name: value for name, value in stored.items() if name in _PACE_LABELS})
+    try:
+        refuse_overwriting(form, current, _PACE_LABELS)
+    except Conflict as refused:
+        return go(request, "/operations/{}", operation_id, notice=f"\n{refused.message}")
+    edits = edited(form, current)
+    changes = {name: value for name, value in read_pace(form).items() if name in edits}
+    if not changes:
+        return go(request, "/operations/{}", operation_id, notice="Nothing was changed.")
+    after = await _change(request, operation_id, **changes)
     notice = f"Changed: {wording.pace(after)}."
     return go(request, "/operations/{}", operation_id, notice=notice)
 

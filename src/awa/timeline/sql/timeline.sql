@@ -113,10 +113,21 @@ CREATE OR REPLACE TRIGGER timeline AFTER INSERT OR UPDATE OF released_at
 -- The hold of an operation with hold_jobs is a part of that operation, and has no events here.
 CREATE OR REPLACE FUNCTION awa.add_rule_event() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    -- Of the old and the new spec, only the fields that can't contain personal data.
+    specs constant jsonb := (
+        SELECT jsonb_agg((SELECT coalesce(jsonb_object_agg(f.key, f.value), '{}')
+                            FROM jsonb_each(s.spec) f
+                           WHERE jsonb_typeof(f.value) IN ('number', 'boolean')
+                              OR f.key IN ('queue', 'per', 'cost')) ORDER BY s.place)
+          FROM jsonb_array_elements(new.changes -> 'spec') WITH ORDINALITY s(spec, place));
+    changes constant jsonb := awa.only_keys(new.changes, '{expires_at}')
+                              || jsonb_strip_nulls(jsonb_build_object('spec', specs));
 BEGIN
     PERFORM awa.add_selection_event(
                 'rule.' || new.event, r.id, r.filter, r.spec,
-                jsonb_build_object('rule_action', r.action, 'expires_at', r.expires_at),
+                jsonb_build_object('rule_action', r.action, 'expires_at', r.expires_at)
+                || jsonb_strip_nulls(jsonb_build_object('changes', nullif(changes, '{}'))),
                 new.actor, new.reason)
        FROM awa.rules r WHERE r.id = new.rule_id AND r.guards_up_to IS NULL;
     RETURN NULL;
