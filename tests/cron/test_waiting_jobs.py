@@ -44,7 +44,7 @@ def test_pause_of_many_names_the_search(awa, waiting_job):
     ("address", "form"),
     [
         ("/cron", "cron/pause"),
-        ("/cron/schedule?name=acme", "cron/remove"),
+        ("/cron/remove?name=acme", "cron/remove"),
     ],
 )
 async def test_console_names_the_search(console, client, waiting_job, address, form):
