@@ -12,6 +12,7 @@ from awa.core.fleet.shares import dividing
 from awa.core.query.advising import remarks
 from awa.core.units.formatting import format_span, limit_words, quantity, rate_words
 from awa.core.units.formatting import rate as jobs_per_s
+from awa.core.units.numbers import whole_number
 from awa.core.units.rates import read_rate
 from awa.queues import fleet, outlook_words, service
 from awa.queues.outlook import Outlook
@@ -218,10 +219,10 @@ def _limits(max_running: str | None, rate: str | None) -> dict[str, Any]:
     changes: dict[str, Any] = {}
     if max_running is not None:
         max_running = max_running.strip().lower()
-        if max_running != "off" and not max_running.isdecimal():
+        if max_running != "off" and whole_number(max_running) is None:
             message = f"--max-running is {max_running!r}, expected a number or off"
             raise wrong("--max-running", message)
-        changes["max_running"] = None if max_running == "off" else int(max_running)
+        changes["max_running"] = whole_number(max_running)
     if rate is not None and rate.strip().lower() == "off":
         changes["rate_limit"] = None
     elif rate is not None:

@@ -1,6 +1,5 @@
 """The console pages of queues."""
 
-import re
 from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import urlencode
@@ -17,6 +16,7 @@ from awa.core.query.finding import count as query
 from awa.core.states import WAITING_STATES
 from awa.core.units import formatting
 from awa.core.units.formatting import Count, limit_words, rate_words, total
+from awa.core.units.numbers import whole_number
 from awa.core.units.rates import read_rate
 from awa.core.warning_codes import Code, without
 from awa.queues import fleet, read, service
@@ -84,7 +84,7 @@ async def drain(request: Request) -> Response:
     """Cancel the jobs that the user confirmed, unless their number has grown too much."""
     form = await read_form(request)
     name = check_queue(form.required("queue"))
-    confirmed_jobs = int(form.required("seen")) if form.required("seen").isdecimal() else 0
+    confirmed_jobs = whole_number(form.required("seen")) or 0
     before = check_run_at(form.get("before"), field="before") if form.get("before") else None
     fields: dict[str, Any] = {"queue": name, "states": sorted(WAITING_STATES)}
     fields |= {"created_at_lt": before} if before else {}
@@ -229,9 +229,8 @@ def _limit_texts(limits: Mapping[str, Any]) -> dict[str, str]:
 def _read(texts: Mapping[str, str]) -> dict[str, Any]:
     limits: dict[str, Any] = {}
     if (most := texts.get("max_running")) is not None:
-        if re.fullmatch(r"\d{1,3}(,\d{3})+", most):
-            most = most.replace(",", "")
-        limits["max_running"] = int(most) if most.isdecimal() else most or None
+        number = whole_number(most)
+        limits["max_running"] = (most or None) if number is None else number
     if (rate := texts.get("rate")) is not None:
         jobs, period_s = read_rate(rate) if rate else (None, None)
         limits |= {"rate_limit": jobs, "rate_period_seconds": period_s}

@@ -15,6 +15,7 @@ from awa.batch.operation import Rate, operation_changes
 from awa.batch.records import held_jobs
 from awa.core.command import Command
 from awa.core.options import UNCHANGED
+from awa.core.units.numbers import whole_number
 from awa.toolkit.cli.session import Session, in_session, run
 from awa.toolkit.cli.values import wrong
 
@@ -117,7 +118,7 @@ def _rate(text: str | None) -> Rate:
         return UNCHANGED
     if text == "off":
         return None
-    if not (text.isascii() and text.isdecimal()):
+    if (rate := whole_number(text)) is None:
         message = f"--max-rows-per-second is {text!r}, expected a number or off"
         raise wrong("--max-rows-per-second", message)
-    return int(text)
+    return rate
