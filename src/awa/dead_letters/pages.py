@@ -9,7 +9,9 @@ from awa.core.options import check_run_at
 from awa.core.query.advising import remarks, reruns
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.count import count as count_jobs
+from awa.core.query.finding.variants import in_words
 from awa.core.units import formatting
+from awa.core.units.numbers import whole_number
 from awa.dead_letters import service
 from awa.dead_letters.api import bulk_of
 from awa.dead_letters.service import DeadLetterFilter
@@ -42,6 +44,7 @@ async def groups(request: Request, queue: str = "") -> Response:
         "dead_letters/dead_letters.html",
         queues=queues,
         groups=causes,
+        omitted=service.about_omitted(causes, total),
         failed=failed,
         queue=queue,
         total=total,
@@ -83,8 +86,7 @@ async def ask_purge(request: Request) -> Response:
 async def retry_one(request: Request) -> Response:
     """Retry one dead letter, or ask first if a rerun has copied it."""
     form = await read_form(request)
-    text = form.required("id")
-    job_id = int(text) if text.isascii() and text.isdecimal() else 0
+    job_id = whole_number(form.required("id")) or 0
     async with changing(request) as conn:
         if not form.get("confirmed") and (warning := await reruns.retry_warning(conn, job_id)):
             action = url_for(request, PATH + "/retry/one")
@@ -115,7 +117,8 @@ async def purge(request: Request) -> Response:
     """Purge the letters that were shown, if they still exist and the confirmation is right."""
     form = await read_form(request)
     chosen = _chosen({name: form.get(name) for name in NAMES}, form.get("before"))
-    previewed = int(form.required("seen")) if form.required("seen").isdecimal() else -1
+    seen = whole_number(form.required("seen"))
+    previewed = -1 if seen is None else seen
     async with reading(request, search=True) as conn:
         current = await service.count_to_change(conn, chosen)
     if current > previewed:
@@ -146,10 +149,11 @@ async def _ask(
     # Only letters that existed when the page was shown are changed.
     async with reading(request, search=True) as conn:
         chosen = await service.frozen(conn, replace(chosen, before=None))
-        newest, _ = await service.page(conn, chosen, limit=1)
+        group = await service.as_group(conn, chosen) if chosen.fingerprint else None
         count = await service.count_to_change(conn, chosen)
-    error = newest[0]["error"] if newest else None
-    cause = f"errors like “{error}”" if error else "no error recorded"
+    cause = f"errors like “{group['error']}”" if group and group["error"] else "no error recorded"
+    if group and group["variants"]:
+        cause = in_words(group["variants"])
     return render(
         request,
         "dead_letters/dead_letters_confirm.html",

@@ -47,7 +47,7 @@ RETURNING m.queue, m.dlq_enabled
 -- Returns dead letters grouped by kind and cause, the largest group first.
 -- index: dlq_entries whole
 -- bound: max_rows groups
--- params: queue (null: all), max_rows
+-- params: max_rows, and the parameters of {selected}
 SELECT g.kind, g.fingerprint, g.depth, g.oldest_at, g.newest_at, g.error, g.queues, g.reasons,
        g.messages,
        (SELECT f.errors -> -1 ->> 'kind' FROM awa.finished_jobs f WHERE f.job_id = g.job_id)
@@ -57,7 +57,7 @@ SELECT g.kind, g.fingerprint, g.depth, g.oldest_at, g.newest_at, g.error, g.queu
                (array_agg(d.error ORDER BY d.dlq_at DESC))[1] AS error,
                (array_agg(left(d.error, 300) ORDER BY hashint8(d.job_id)))[:300] AS messages,
                array_agg(DISTINCT d.queue) AS queues, array_agg(DISTINCT d.reason) AS reasons
-          FROM awa.dlq_entries d WHERE %(queue)s::text IS NULL OR d.queue = %(queue)s
+          FROM awa.dlq_entries d WHERE {selected}
          GROUP BY d.kind, d.fingerprint ORDER BY count(*) DESC, d.kind, d.fingerprint
          LIMIT %(max_rows)s) g
  ORDER BY g.depth DESC, g.kind, g.fingerprint

@@ -187,7 +187,26 @@ async def groups(conn: Connection, *, queue: str | None = None) -> list[Group]:
 @takes_target()
 async def sampled_groups(conn: Connection, queue: str | None) -> list[Row]:
     """Return the rows for `merged`, each with a sample of its `messages`."""
-    return await run.rows(conn, "dead_letters/groups", {"queue": queue, "max_rows": MAX_GROUPS})
+    return await _sampled(conn, asdict(DeadLetterFilter()) | {"queue": queue})
+
+
+async def _sampled(conn: Connection, selection: Row) -> list[Row]:
+    statement = run.statement("dead_letters/groups").format(selected=run.statement(_SELECTED))
+    return await run.rows_of(conn, statement, selection | {"max_rows": MAX_GROUPS})
+
+
+async def as_group(conn: Connection, chosen: DeadLetterFilter) -> Group | None:
+    """Return the matching dead letters as one group, or None if there are none."""
+    rows = await _sampled(conn, asdict(chosen))
+    return _group(rows) if rows else None
+
+
+def about_omitted(causes: Sequence[Group], total: int) -> list[str]:
+    """Return a remark if `groups` has left out some of the `total` dead letters."""
+    others = total - sum(cause["depth"] for cause in causes)
+    if len(causes) < MAX_GROUPS or others <= 0:
+        return []
+    return [f"Only the {MAX_GROUPS} largest causes are listed. Jobs with other causes: {others:,}."]
 
 
 def merged(rows: Iterable[Row]) -> list[Group]:
@@ -223,7 +242,9 @@ async def summary(conn: Connection, queue: str | None) -> Summary:
         "queues": [row for row in await depth(conn) if queue in (None, row["queue"])],
         "causes": await groups(conn, queue=queue),
     }
-    return remarks.added(result, await remarks.about(conn, {"queue": queue} if queue else None))
+    warnings = await remarks.about(conn, {"queue": queue} if queue else None)
+    total = sum(row["depth"] for row in result["queues"])
+    return remarks.added(result, [*warnings, *about_omitted(result["causes"], total)])
 
 
 async def retry_letters(

@@ -32,6 +32,7 @@ from awa.core.query.searching import search, search_text, search_words
 from awa.core.query.sql import ERRORED_FIELDS
 from awa.core.states import WAITING_STATES
 from awa.core.units.formatting import Count, total
+from awa.core.units.times import InvalidTime, typed_time
 from awa.jobs import change as jobs
 from awa.jobs import (
     continuing,
@@ -283,7 +284,7 @@ async def _explained(
     """Add the error of a cause, and the reasons why a first page may lack jobs."""
     rows = results.rows or []
     gaps = unreachable(request)
-    error = await example_error(target, job_filter, [job["id"] for job in rows[:1]])
+    error = await example_error(target, job_filter, [job["id"] for job in rows])
     warnings = remarks.about_spelling(job_filter)
     if is_first and (not rows or job_filter.ids):
         warnings = await remarks.about(target, job_filter, without=gaps)
@@ -350,11 +351,10 @@ def _action(path: str) -> Callable[[Change], None]:
             try:
                 async with jobs.committing_repeated_cancellation(changing(request)) as conn:
                     notice = await change_job(request, conn, number, form)
-            except (Conflict, ValidationError) as refusal:
-                status = 409 if isinstance(refusal, Conflict) else 422
+            except Conflict as refusal:
                 typed = form.get("payload")
                 return await _job_page(
-                    request, number, status=status, refusal=refusal, payload=typed.strip()
+                    request, number, status=409, refusal=refusal, payload=typed.strip()
                 )
             if isinstance(notice, Response):
                 return notice
@@ -445,6 +445,22 @@ async def move(request: Request, conn: Connection, job_id: int, form: Form) -> s
     lines = [f"Job {job_id} is now in the queue {queue}."]
     await jobs.move_job(conn, job_id, queue, actor=actor_of(request).name, warn=lines.extend)
     return "\n".join(lines)
+
+
+@_action("reschedule")
+async def reschedule(request: Request, conn: Connection, job_id: int, form: Form) -> str:
+    """Change when the job is due."""
+    try:
+        due = typed_time(form.get("run_at"), datetime.now(UTC), UTC, past=False)
+    except InvalidTime as problem:
+        raise invalid_field("run_at", str(problem)) from None
+    except OverflowError:
+        raise invalid_field("run_at", "must lie before the year 10000") from None
+    warnings: list[str] = []
+    actor = actor_of(request).name
+    job = await jobs.reschedule_job(conn, job_id, due, actor=actor, warn=warnings.extend)
+    notice = f"Job {job_id} is now due at {console.exact_instant(job.run_at)}."
+    return "\n".join([notice, *warnings])
 
 
 async def _job_page(

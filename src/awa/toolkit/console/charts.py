@@ -10,13 +10,13 @@ from typing import Any, Final
 
 from markupsafe import Markup
 
-from awa.core.units.formatting import milliseconds, number
+from awa.core.engine.observing.statistics import UNITS_MS, percentile_words
+from awa.core.units.formatting import number
 
 WIDTH: Final = 600
 HEIGHT: Final = 100
 _GRID: Final = Markup("".join(f'<path class="grid-line" d="M0 {y}H600"/>' for y in (0, 50, 100)))
 _STEPS: Final = (1, 1.2, 1.6, 2, 2.4, 3, 4, 5, 6, 8, 10)
-_DURATION_UNITS_MS: Final = {"h": 3_600_000, "min": 60_000, "s": 1000, "ms": 1}
 _NUMBER_UNITS: Final = {"M": 1_000_000, "k": 1000, "": 1}
 
 Values = Sequence[float | None]
@@ -44,7 +44,7 @@ class Series:
 
 @dataclass(frozen=True, slots=True)
 class Chart:
-    """Lines with filled areas on a scale from zero. Durations are in milliseconds."""
+    """Lines with filled areas on a scale from zero. Durations are percentiles in ms."""
 
     title: str
     unit: str
@@ -67,7 +67,7 @@ class Chart:
     def _scale(self) -> tuple[float, list[str]]:
         """Return the top of the scale, which is round in its unit, and the labels from the top."""
         peak = max(2, *(line.peak for line in self.lines))
-        units = _DURATION_UNITS_MS if self.is_duration else _NUMBER_UNITS
+        units = UNITS_MS if self.is_duration else _NUMBER_UNITS
         unit, size = next(
             (unit, size) for unit, size in units.items() if axis_top(peak / size) >= 1
         )
@@ -76,7 +76,7 @@ class Chart:
         return top * size, [number(top) + suffix, number(top / 2) + suffix, "0"]
 
     def _description(self) -> str:
-        format_value = milliseconds if self.is_duration else number
+        format_value = percentile_words if self.is_duration else number
         peaks = ", ".join(f"{line.name} up to {format_value(line.peak)}" for line in self.lines)
         return f"{self.title}, {self.unit}: {peaks}"
 

@@ -7,6 +7,7 @@ from typing import Final
 
 from fastapi import Request
 
+from awa.core.engine.observing.statistics import percentile_words
 from awa.core.errors import ValidationError
 from awa.core.units import formatting
 from awa.toolkit import history
@@ -196,7 +197,7 @@ def _tooltip(step: Row, terms: Mapping[str, str]) -> str:
     if step["waiting"] is not None:
         lines.append(f"Waiting at the peak: about {step['waiting']:,}")
     if step["pickup_p95_ms"] is not None:
-        lines.append(f"Pickup p95: {formatting.milliseconds(step['pickup_p95_ms'])}")
+        lines.append(f"Pickup p95: {percentile_words(step['pickup_p95_ms'])}")
     if step["missing"]:
         lines.append(f"Without {', '.join(step['missing'])}")
     return "\n".join(lines)

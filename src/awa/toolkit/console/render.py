@@ -26,6 +26,8 @@ from jinja2.runtime import Context
 from markupsafe import Markup, escape
 
 from awa.core.django_calls import is_beside_arguments
+from awa.core.engine.observing import statistics
+from awa.core.query.finding import variants
 from awa.core.units import estimates, formatting
 from awa.toolkit.console.context import database_url, page_context
 from awa.toolkit.console.sorting import sorted_by
@@ -35,20 +37,31 @@ from awa.toolkit.http.context import shown_to
 # A notice about the last form. It is sent in a cookie and shown once.
 COOKIE: Final = "awa_notice"
 KEPT_S: Final = 60
-TEXT_MAX_CHARS: Final = 300
+# Browsers drop a cookie above 4 kB, and nginx allows as much for all headers of a response.
+COOKIE_MAX_BYTES: Final = 3_000
 
 
 def set_notice(request: Request, response: Response, text: str) -> None:
     """Set the notice for the next page: a confirmation, which may be empty, and warning lines."""
     response.set_cookie(
         COOKIE,
-        quote(text[:TEXT_MAX_CHARS]),
+        _cookie_value(text),
         max_age=KEPT_S,
         path=database_url(request, None, "/"),
         secure=request.url.scheme == "https",
         httponly=True,
         samesite="lax",
     )
+
+
+def _cookie_value(text: str) -> str:
+    """Encode a notice. If it is too long, it ends after a whole word, with an ellipsis."""
+    value = quote(text)
+    if len(value) <= COOKIE_MAX_BYTES:
+        return value
+    ellipsis = quote(" …")
+    start = value[: COOKIE_MAX_BYTES - len(ellipsis)]
+    return start[: max(0, start.rfind(quote(" ")), start.rfind(quote("\n")))] + ellipsis
 
 
 # Icons are hidden from screen readers. Each has a text next to it, or in a label.
@@ -206,7 +219,8 @@ FILTERS: Final[dict[str, Callable[..., Any]]] = {
     "span": formatting.span,
     "roughly": estimates.roughly,
     "duration": formatting.duration,
-    "ms": formatting.milliseconds,
+    "ms": statistics.percentile_words,
+    "cause_label": variants.label,
     "bytes": formatting.size,
     "rate": formatting.rate,
     "pct": formatting.share,
@@ -263,7 +277,7 @@ def render(
     kept for the next complete page.
     """
     cookie = "" if "part" in request.query_params else request.cookies.get(COOKIE, "")
-    notice = unquote(cookie)[:TEXT_MAX_CHARS] or None
+    notice = unquote(cookie[:COOKIE_MAX_BYTES]) or None
     body = fragment(request, template, done=notice, **variables)
     response = HTMLResponse(body, status, headers={**PAGE_HEADERS, **(headers or {})})
     if notice:

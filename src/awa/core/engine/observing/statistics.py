@@ -4,17 +4,19 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from itertools import accumulate
-from math import ceil, log2
+from math import ceil, floor, log2
 from typing import Any, Final
 
 from awa.core.db.reading import Query, only, run_query
 from awa.core.db.run import Connection, Row
+from awa.core.units.formatting import milliseconds
 
 # Times are stored as histograms, because percentiles can't be added. The upper bound of bucket n is
-# 2 ^ (n / 2) ms, and the last bucket contains all longer times. Percentiles are exact to about 20
-# %.
+# 2 ^ (n / 2) ms, and the last bucket contains all longer times. A percentile can be anywhere in
+# its bucket, so pages show both bounds.
 
 BUCKETS: Final = 48
+UNITS_MS: Final = {"h": 3_600_000, "min": 60_000, "s": 1000, "ms": 1}
 
 
 def bucket_of(ms: float) -> int:
@@ -57,6 +59,22 @@ def percentile_ms(counts: Sequence[float], share: float) -> float | None:
             return round(low + (high - low) * part, 3)
         below += count
     raise AssertionError("the shares of a histogram add up")
+
+
+def percentile_words(ms: float | None) -> str:
+    """Return the bounds of the bucket of a result of `percentile_ms`, as a range."""
+    if ms is None:
+        return milliseconds(None)
+    bucket = bucket_of(ms - 0.001)  # the result may be the upper bound, rounded up
+    if bucket == 0:
+        return f"under {milliseconds(1)}"
+    low = lower_ms(bucket)
+    unit, size = next((unit, size) for unit, size in UNITS_MS.items() if low >= size)
+    digits = 1 if low < 10 * size else 0
+    start = f"{floor(low / size * 10**digits) / 10**digits:g}"
+    end = f"{ceil(upper_ms(bucket) / size * 10**digits) / 10**digits:g}"
+    bounds = f"over {start}" if bucket == BUCKETS - 1 else f"{start}\N{EN DASH}{end}"
+    return f"{bounds}\N{NO-BREAK SPACE}{unit}"
 
 
 NOW_S: Final = 60

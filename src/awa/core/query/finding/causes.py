@@ -1,10 +1,10 @@
 """The causes of failures: jobs grouped by the fingerprint of their last error."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from itertools import chain, zip_longest
-from typing import Final, TypedDict
+from typing import Any, Final, TypedDict
 
 from awa.core.db import run
 from awa.core.db.reading import bounded
@@ -13,7 +13,7 @@ from awa.core.errors import TooSlow
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.count import fit_to_totals
 from awa.core.query.finding.sample import count_of
-from awa.core.query.finding.variants import Variant, variants, warning
+from awa.core.query.finding.variants import Variant, label, variants, warning
 from awa.core.units.formatting import Count
 
 SAMPLE_JOBS: Final = 10_000
@@ -102,18 +102,25 @@ async def merged_errors(conn: Connection, job_filter: JobFilter) -> list[str]:
 
 
 async def example(conn: Connection, job_filter: JobFilter, job_ids: Sequence[int]) -> str | None:
-    """Return an error message with the filter's cause, from these jobs or else from a sample."""
-    params = {"ids": list(job_ids), "fingerprint": job_filter.error_fingerprint}
+    """Return a message for the filter's cause, from these jobs or else from a sample.
+
+    If they have several variants of the cause, the message covers all of them.
+    """
+    fingerprint = job_filter.error_fingerprint
+    params = {"ids": list(job_ids), "fingerprint": fingerprint}
     try:
         async with bounded(conn, "reading the errors", "try again in a moment"):
-            of_jobs = await run.rows(conn, "finding/example_error", params)
-        errors = of_jobs or await causes(conn, queue=job_filter.queue, kind=job_filter.kind)
+            errors = await run.rows(conn, "finding/example_error", params)
+        sample = [] if errors else await causes(conn, queue=job_filter.queue, kind=job_filter.kind)
     except TooSlow:
         return None  # the caller shows the fingerprint
-    for error in errors:
-        if error["fingerprint"] == job_filter.error_fingerprint:
-            return ": ".join(filter(None, [error["error_kind"], error["error"]]))
-    return None
+    cause: Mapping[str, Any] | None
+    if errors:
+        messages = [(error["error"], 1) for error in errors]
+        cause = errors[0] | {"variants": variants(messages, Count(len(errors)))}
+    else:
+        cause = next((cause for cause in sample if cause["fingerprint"] == fingerprint), None)
+    return ": ".join(filter(None, [cause["error_kind"], label(cause)])) if cause else None
 
 
 def _cause(rows: list[Row]) -> Cause:

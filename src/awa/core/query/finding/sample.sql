@@ -132,13 +132,12 @@ SELECT awa.error_fingerprint(jsonb_build_object('kind', k.error_kind, 'error', k
 
 
 -- name: example_error
--- Returns an error of the given jobs that has this fingerprint.
+-- Returns the errors of the given jobs that have this fingerprint.
 -- bound: one call of awa.find_job for each id, and the job's last 25 errors
 -- params: ids, fingerprint
-SELECT %(fingerprint)s::text AS fingerprint, e.error ->> 'kind' AS error_kind,
-       left(e.error ->> 'error', 300) AS error
+SELECT e.error ->> 'kind' AS error_kind, left(e.error ->> 'error', 300) AS error
   FROM unnest(%(ids)b::bigint[]) u(id)
  CROSS JOIN LATERAL awa.find_job(u.id) j
  CROSS JOIN LATERAL jsonb_path_query(j.errors, '$[last - 24 to last]') e(error)
  WHERE awa.error_fingerprint(e.error) = %(fingerprint)s
- LIMIT 1
+ LIMIT 300

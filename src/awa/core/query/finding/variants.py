@@ -6,7 +6,8 @@ A fingerprint ignores all numbers and quoted values, so `HTTP 503` and `HTTP 404
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final
+from itertools import takewhile
+from typing import Any, Final, cast
 
 from typing_extensions import TypedDict
 
@@ -16,6 +17,7 @@ from awa.core.units.formatting import Count, counted
 VARIANTS_MAX_COUNT: Final = 8
 UNLISTED: Final = "other variants, too many to list"
 PHRASE_MIN_WORDS: Final = 3
+DIFFERENCES_MAX_CHARS: Final = 30
 _PHRASE_END: Final = re.compile(rf"""{ID}|"|\B'|'\B""")  # but no apostrophe in a word
 
 
@@ -59,6 +61,26 @@ def variants(messages: Iterable[tuple[str | None, float]], total: Count) -> list
     if forms[room:]:
         listed.append({"error": UNLISTED, "contains": None, "jobs": count(forms[room:])})
     return listed
+
+
+def label(cause: Mapping[str, Any]) -> str | None:
+    """Return a message that is true of all variants of a cause: "HTTP 404 or 503 from the bank"."""
+    forms = [variant["error"] for variant in cause["variants"]]
+    if not forms:
+        return cast("str | None", cause["error"])
+    messages = [form.split() for form in sorted(forms) if form != UNLISTED]
+    start = _common_start(messages)
+    end = _common_start([words[len(start) :][::-1] for words in messages])[::-1]
+    differences = [" ".join(words[len(start) : len(words) - len(end)]) for words in messages]
+    middle = " or ".join(differences)
+    if UNLISTED in forms or not all(differences) or len(middle) > DIFFERENCES_MAX_CHARS:
+        middle = "…"
+    return " ".join([*start, middle, *end])
+
+
+def _common_start(messages: list[list[str]]) -> list[str]:
+    columns = zip(*messages, strict=False)
+    return [words[0] for words in takewhile(lambda words: len(set(words)) == 1, columns)]
 
 
 def errors_of(causes: Iterable[Mapping[str, Any]]) -> list[CauseVariant]:
