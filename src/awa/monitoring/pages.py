@@ -148,10 +148,14 @@ async def runtimes_page(
             include_ended=bool(ended),
             stale_after_s=served(request).settings.stale_after_s,
         )
+        dead = await run.row(conn, "monitoring/dead_runtimes")
+        paused = await run.rows(conn, "releases/paused")
     findings = (await overview(served(request)))["diagnosis"]["findings"]
     return render(
         request,
         "monitoring/runtimes.html",
+        dead=dead,
+        paused_releases={row["release"] for row in paused},
         rows=rows,
         next_cursor=next_cursor,
         cursor=cursor,

@@ -334,6 +334,15 @@ SELECT w.queue, sum(w.jobs)::bigint AS jobs, count(*) AS slots,
  GROUP BY w.queue ORDER BY w.queue
 
 
+-- name: dead_runtimes
+-- Returns the number of dead runtimes, with the one that was seen last. No row if there is none.
+-- bound: the runtimes of the last day
+SELECT count(*) OVER () AS processes, t.id, t.host, t.pid,
+       coalesce(t.silent_since, t.heartbeat_at) AS last_seen_at
+  FROM awa.runtimes t WHERE t.state = 'dead' AND t.ended_at > now() - interval '1 day'
+ ORDER BY last_seen_at DESC LIMIT 1
+
+
 -- name: runtime_counts
 -- Returns the numbers of active and stale runtimes by role.
 -- bound: the live runtimes, and the bound of awa.served_queues

@@ -7,7 +7,7 @@ from fastapi import Path, Query, Request, Response
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.releases import service
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import actor_of
+from awa.toolkit.http.context import actor_of, served
 from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.openapi import NO_REASON, Reason, fields_of, page_of, problems, shown
 from awa.toolkit.http.responses import page_response
@@ -42,8 +42,10 @@ class Release(fields_of(service.Release, optional=["paused"])):  # type: ignore[
 @needs(Right.READ)
 async def list_releases(request: Request, limit: Limit = PAGE_DEFAULT_ROWS) -> Response:
     """List the releases that run or are paused, and then the others, latest deploy first."""
+    stale_after_s = served(request).settings.stale_after_s
     async with target_of(request) as target:
-        return page_response(request, (await service.list_releases(target, limit), None))
+        releases = await service.list_releases(target, limit, stale_after_s=stale_after_s)
+        return page_response(request, (releases, None))
 
 
 @router.post(

@@ -7,6 +7,7 @@ import typer
 from awa.core.checks import PAGE_DEFAULT_ROWS, PAGE_MAX_ROWS, check_release
 from awa.core.command import Command
 from awa.core.query.searching.search_words import word
+from awa.core.settings import Settings
 from awa.releases import service
 from awa.releases.service import Release
 from awa.toolkit.cli.output import Column, short_time
@@ -45,7 +46,8 @@ async def list_releases(
     ] = PAGE_DEFAULT_ROWS,
 ) -> None:
     """List the releases that workers have reported, current ones first."""
-    rows = await session.call(service.list_releases, limit)
+    stale_after_s = Settings.from_env().stale_after_s
+    rows = await session.call(service.list_releases, limit, stale_after_s=stale_after_s)
     session.out.listing(
         rows if session.out.as_json else [_line(row) for row in rows],
         _COLUMNS,

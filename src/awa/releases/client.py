@@ -35,7 +35,9 @@ class ReleaseMethods(ClientBase):
         Raises:
             ValidationError: If the limit is out of range.
         """
-        return await service.list_releases(self._databases, limit)
+        return await service.list_releases(
+            self._databases, limit, stale_after_s=self.settings.stale_after_s
+        )
 
     async def pause_release(
         self,

@@ -6,7 +6,7 @@ from awa.releases import service
 from awa.toolkit.console.pages import PageRoute, go
 from awa.toolkit.console.render import render
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import actor_of
+from awa.toolkit.http.context import actor_of, served
 from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.forms import read_form
 from awa.toolkit.http.shares import Use
@@ -20,7 +20,9 @@ router = APIRouter(route_class=PageRoute, include_in_schema=False)
 async def releases_page(request: Request) -> Response:
     """Show the releases."""
     async with target_of(request) as target:
-        rows = await service.list_releases(target)
+        rows = await service.list_releases(
+            target, stale_after_s=served(request).settings.stale_after_s
+        )
     return render(request, "releases/releases.html", rows=rows)
 
 

@@ -2,12 +2,16 @@
 -- Returns releases with their workers: those that run or are paused, then the latest deploys.
 -- index: past_runtimes (release)
 -- bound: the releases, the runtimes of the last day, and the older runtimes of max_rows releases
--- params: release (null: all), max_rows
+-- params: release (null: all), max_rows, stale_s (null: silent workers count until declared dead)
 WITH recent AS MATERIALIZED (
-    SELECT t.release, count(*) FILTER (WHERE t.state = 'alive') AS workers,
-           count(*) FILTER (WHERE t.state = 'dead') AS crashes,
-           max(CASE t.state WHEN 'stopped' THEN t.ended_at ELSE t.heartbeat_at END) AS last_seen_at
-      FROM awa.runtimes t WHERE t.release IS NOT NULL AND 'worker' = ANY (t.roles) GROUP BY 1
+    SELECT t.release,
+           count(*) FILTER (WHERE t.state = 'alive' AND (
+               seen_at < clock_timestamp() - make_interval(secs => %(stale_s)s)) IS NOT TRUE)
+               AS workers,
+           count(*) FILTER (WHERE t.state = 'dead') AS crashes, max(seen_at) AS last_seen_at
+      FROM awa.runtimes t,
+           awa.last_seen(t.state, t.heartbeat_at, t.silent_since, t.ended_at) seen_at
+     WHERE t.release IS NOT NULL AND 'worker' = ANY (t.roles) GROUP BY 1
 )
 SELECT r.release, r.deployed_at, coalesce(r.last_seen_at, p.last_seen_at) AS last_seen_at,
        coalesce(r.workers, 0) AS workers, coalesce(r.crashes, 0) + p.crashes AS crashes, r.queues,
@@ -17,7 +21,8 @@ SELECT r.release, r.deployed_at, coalesce(r.last_seen_at, p.last_seen_at) AS las
          ORDER BY t.workers > 0 IS TRUE OR k.paused_at IS NOT NULL DESC, k.deployed_at DESC
          LIMIT %(max_rows)s) r
  CROSS JOIN LATERAL (
-       SELECT count(*) FILTER (WHERE o.state = 'dead') AS crashes, max(o.ended_at) AS last_seen_at
+       SELECT count(*) FILTER (WHERE o.state = 'dead') AS crashes,
+              max(coalesce(o.last_seen_at, o.ended_at)) AS last_seen_at
          FROM awa.past_runtimes o WHERE o.release = r.release) p
 
 

@@ -49,9 +49,14 @@ class Release(Result):
     paused_reason: str | None
 
 
-async def list_releases(target: Target, limit: int = PAGE_DEFAULT_ROWS) -> merge.Listed[Release]:
-    """Return the releases that run or are paused, and then the others, latest deploy first."""
-    params = {"release": None, "max_rows": check_page(limit)}
+async def list_releases(
+    target: Target, limit: int = PAGE_DEFAULT_ROWS, *, stale_after_s: float
+) -> merge.Listed[Release]:
+    """Return the releases that run or are paused, and then the others, latest deploy first.
+
+    Workers without a heartbeat for `stale_after_s` don't count as running.
+    """
+    params = {"release": None, "max_rows": check_page(limit), "stale_s": stale_after_s}
     outcome = await gather(target, lambda _, conn: run.rows(conn, "releases/list", params))
     rows = merge.rows_by("release", _combined)(outcome.check())
     rows.sort(key=_rank, reverse=True)
@@ -120,7 +125,7 @@ async def _require(target: Target, release: str) -> None:
 
 
 async def _read(conn: Connection, release: str) -> Row:
-    row = await run.row(conn, "releases/list", {"release": release, "max_rows": 1})
+    row = await run.row(conn, "releases/list", {"release": release, "max_rows": 1, "stale_s": None})
     if row is None:
         raise NotFound(
             f"there is no release {release!r}", hint="to list the releases, run: awa release list"

@@ -21,7 +21,7 @@ JOB_COLUMNS: Final = (
     Column("job_id", "JOB", right=True, plain=True),
     Column("outcome", "OUTCOME"),
     Column("problem", "PROBLEM"),
-    Column("at", "AT"),
+    Column("at", "RULE APPLIED"),
 )
 
 

@@ -48,7 +48,8 @@ RETURNING EXISTS (SELECT FROM awa.bypassed_locks) OR EXISTS (SELECT FROM awa.for
 -- Gives runtimes with old heartbeats time to reconnect.
 -- bound: the runtimes that count as alive
 -- params: age_s (the greatest age that a heartbeat has afterwards)
-UPDATE awa.runtimes r SET heartbeat_at = now() - make_interval(secs => %(age_s)s)
+UPDATE awa.runtimes r SET heartbeat_at = now() - make_interval(secs => %(age_s)s),
+                          silent_since = coalesce(r.silent_since, r.heartbeat_at)
  WHERE r.id IN (SELECT s.id FROM awa.runtimes s
                  WHERE s.state = 'alive'
                    AND s.heartbeat_at < now() - make_interval(secs => %(age_s)s)
@@ -60,7 +61,8 @@ UPDATE awa.runtimes r SET heartbeat_at = now() - make_interval(secs => %(age_s)s
 -- another leader has been elected since.
 -- bound: the runtimes that count as alive
 -- params: name (of the lease)
-UPDATE awa.runtimes r SET heartbeat_at = now()
+UPDATE awa.runtimes r SET heartbeat_at = now(),
+                          silent_since = coalesce(r.silent_since, r.heartbeat_at)
  WHERE r.id IN (SELECT silent.id
                   FROM awa.server_interrupted_at() interrupted_at
                   JOIN awa.leases lease ON lease.acquired_at <= interrupted_at

@@ -55,6 +55,7 @@ SELECT EXISTS (SELECT FROM awa.runtimes r WHERE r.id = %(id)s) AS has_runtime
 -- Renews the heartbeats of runtimes whose process is silent, although its supervisor sees it.
 -- index: runtimes primary key
 -- params: ids
-UPDATE awa.runtimes SET heartbeat_at = statement_timestamp(), vouched_at = statement_timestamp()
+UPDATE awa.runtimes SET heartbeat_at = statement_timestamp(), vouched_at = statement_timestamp(),
+                        silent_since = NULL
  WHERE id IN (SELECT r.id FROM awa.runtimes r WHERE r.id = ANY (%(ids)s::uuid[])
                  AND r.state = 'alive' FOR NO KEY UPDATE SKIP LOCKED)

@@ -69,12 +69,12 @@ SELECT l.holder AS id, t.host, t.pid, l.acquired_at, l.fence,
 --         null: any), max_rows
 SELECT t.id, t.state, t.host, t.pid, t.version, t.release, t.roles, t.queues, t.started_at,
        t.all_queues_slots, coalesce(t.except_queues, '{}') AS except_queues,
-       t.heartbeat_at, t.ended_at, t.lost_slots, t.lost_kinds, t.blocked_s, t.blocked_by,
-       greatest(0, extract(epoch FROM clock_timestamp() - t.heartbeat_at))::float8
+       seen.heartbeat_at, t.ended_at, t.lost_slots, t.lost_kinds, t.blocked_s, t.blocked_by,
+       greatest(0, extract(epoch FROM clock_timestamp() - seen.heartbeat_at))::float8
            AS heartbeat_age_s,
        EXISTS (SELECT FROM awa.leases l WHERE l.name = 'maintenance' AND l.holder = t.id
                   AND l.expires_at > clock_timestamp()) AS is_leader
-  FROM awa.runtimes t
+  FROM awa.runtimes t, coalesce(t.silent_since, t.heartbeat_at) seen(heartbeat_at)
  WHERE (%(with_ended)s OR t.state = 'alive')
    AND (%(queue)s::text IS NULL OR t.queues ? %(queue)s::text
         OR t.id IN (SELECT w.runtime_id FROM awa.all_queues_workers(ARRAY[%(queue)s::text]) w))

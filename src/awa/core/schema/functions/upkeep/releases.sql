@@ -4,12 +4,22 @@ SELECT t.id, t.release, t.host, t.pid, t.state, t.started_at, t.ended_at FROM aw
 UNION ALL
 SELECT p.id, p.release, p.host, p.pid, p.state, p.started_at, p.ended_at FROM awa.past_runtimes p;
 
+-- Returns a runtime's last sign of life. A dead runtime's ended_at is when its death was noticed.
+CREATE OR REPLACE FUNCTION awa.last_seen(p_state text, p_heartbeat_at timestamptz,
+                                         p_silent_since timestamptz, p_ended_at timestamptz)
+RETURNS timestamptz
+LANGUAGE sql IMMUTABLE
+    RETURN CASE p_state WHEN 'stopped' THEN p_ended_at
+                        ELSE coalesce(p_silent_since, p_heartbeat_at) END;
+
 -- Keeps the release of a deleted runtime.
 CREATE OR REPLACE FUNCTION awa.keep_past_runtime() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-    INSERT INTO awa.past_runtimes (id, release, host, pid, state, started_at, ended_at)
-    VALUES (old.id, old.release, old.host, old.pid, old.state, old.started_at, old.ended_at)
+    INSERT INTO awa.past_runtimes (id, release, host, pid, state, started_at, ended_at,
+                                   last_seen_at)
+    VALUES (old.id, old.release, old.host, old.pid, old.state, old.started_at, old.ended_at,
+            awa.last_seen(old.state, old.heartbeat_at, old.silent_since, old.ended_at))
     ON CONFLICT DO NOTHING;
     RETURN NULL;
 END $$;

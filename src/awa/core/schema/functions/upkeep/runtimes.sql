@@ -20,7 +20,7 @@ BEGIN
     PERFORM awa.require_read_committed();
     db_now := clock_timestamp();
     lost := '{}';
-    UPDATE awa.runtimes r SET heartbeat_at = db_now,
+    UPDATE awa.runtimes r SET heartbeat_at = db_now, silent_since = NULL,
         open_since = coalesce(p_open_since, r.open_since),
         -- An unchanged list isn't written again, because it may be large.
         held = CASE WHEN p_open_since IS NULL OR r.held = p_seqs AND p_holds_no_others THEN r.held
