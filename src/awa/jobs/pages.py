@@ -152,9 +152,7 @@ async def jobs_page(
         try:
             settled = await near_matches.settle(target, entered.search.filter)
         except ValidationError as refusal:
-            problem = {"message": str(refusal), "suggestion": None}
-            refused = SearchInput(entered.text, None, (problem,))
-            return _page(request, refused, _Results(), cursor, status=422)
+            return _refused(request, entered, refusal)
         query = replace(entered.search, filter=settled.filter)
         page = None
         if step := continuing.STEP.decode(part):
@@ -168,7 +166,12 @@ async def jobs_page(
                 progress := await continuing.progress(target, page)
             ):
                 return render(request, "jobs/search_progress.html", progress=progress)
-        results = await _find(request, target, query, cursor, page, exact=bool(exact))
+        try:
+            results = await _find(request, target, query, cursor, page, exact=bool(exact))
+        except ValidationError as refusal:  # only the database can check a JSON path
+            if cursor is not None:
+                raise
+            return _refused(request, entered, refusal)
         warnings = [*results.warnings, *settled.remarks]
         if cursor is None and results.rows is not None and results.progress is None:
             matches = read.Page(results.rows, results.next_cursor).found
@@ -178,6 +181,11 @@ async def jobs_page(
     )
     results = replace(results, warnings=warnings, panels=panels)
     return _page(request, entered, results, cursor, status=503 if results.rows is None else 200)
+
+
+def _refused(request: Request, entered: SearchInput, refusal: ValidationError) -> Response:
+    problem = {"message": str(refusal), "suggestion": None}
+    return _page(request, SearchInput(entered.text, None, (problem,)), _Results(), None, status=422)
 
 
 def _search_of_panels(request: Request, query: search.Search) -> search.Search:
