@@ -1,17 +1,16 @@
-// Update parts of a page automatically.
+// Update a page automatically.
 //
-//   <div data-live="URL of the parts" data-live-events="URL of the events" data-live-every="3">
-//     <section data-part="progress">…</section>
-//   </div>
+//   <div data-live="URL of the update" data-live-events="URL of the events" data-live-every="3">
 //
-// Each event fetches the parts again, at most once per second, and changed ones are replaced.
-// Without events (buffering proxies, too many streams) it polls every few seconds. A part isn't
-// replaced while it is in use: a focused field, an open menu, a selected row, or a chart in which a
-// period is being selected. A part that contains [data-live-done] ends the updates. They pause in a
-// hidden tab, except with [data-live-background], where the title of the tab reports the end.
-// While updates fail, the page's header says so.
+// An update is the whole page, whose <main> is merged into the open one, or only some elements with
+// [data-part]. Each event fetches one, at most once per second. Without events (buffering proxies,
+// too many streams) it polls every few seconds. [data-live-done] marks a subject that has ended.
+// Its page is still polled, because a colleague may retry or undo it, but a section with updates of
+// its own stops. Updates pause in a hidden tab, except with [data-live-background], where the title
+// of the tab reports the end. While updates fail, the page's header says so.
 
 import { $, $$ } from "./dom.js";
+import { hasInput, keepAnswer, merge } from "./merge.js";
 import { clearExpired, hasExpired } from "./sign_in.js";
 import { clearStale, reportStale } from "./stale.js";
 
@@ -20,54 +19,24 @@ const RETRY_EVENTS_MS = 30_000;
 const AWAY_AFTER_FAILURES = 2;
 // A stream is also silent while the server hangs or the database is down, so silence is checked.
 const SILENCE_MAX_MS = 10_000;
+const ENDED_EVERY_MS = 5000;
 const SLOW_RESPONSE_MS = 10_000;
 const RESPONSE_TIMEOUT_MS = 60_000;
 
 const listeners = new Set();
 export const onSwap = (listener) => listeners.add(listener);
 
-const isHeld = (part) =>
-  part.closest("[data-selecting]") ||
-  $$("input.reason", part).some((field) => field.value) ||
-  part.matches(":has([data-menu][open], .pick input:checked)") ||
-  (part.contains(document.activeElement) &&
-    document.activeElement.matches("input, select, textarea"));
-
-// A button in a table must not become the button of another row just before it is pressed.
-const movesButton = (part, fresh) =>
-  $$("tr form button:is(:hover, :focus)", part).some(
-    (button) => !atPath(pathOf(button.form, part), fresh)?.isEqualNode(button.form),
-  );
-
-// Keep open details, the focus and the scroll position.
-const replace = (part, fresh) => {
-  const open = new Set($$("details[open][id]", part).map((element) => element.id));
-  const closed = new Set($$("details:not([open])[id]", part).map((element) => element.id));
-  const scrolled = $$(".table-wrap, .tabs", part).map((element) => element.scrollLeft);
-  const focused = part.contains(document.activeElement) ? document.activeElement : null;
-  const path = focused && pathOf(focused, part);
-  part.replaceChildren(...fresh.childNodes);
-  for (const element of $$("details[id]", part)) {
-    if (open.has(element.id)) element.open = true;
-    if (closed.has(element.id)) element.open = false;
+// Keep the parameters of the open page, such as its order, so that updates show the same view.
+const updateUrl = (place) => {
+  const url = new URL(place.dataset.live, location.href);
+  if (url.pathname !== location.pathname) return url;
+  for (const [name, value] of new URLSearchParams(location.search)) {
+    if (!url.searchParams.has(name)) url.searchParams.set(name, value);
   }
-  $$(".table-wrap, .tabs", part).forEach((element, index) => {
-    element.scrollLeft = scrolled[index] ?? 0;
-  });
-  if (path) atPath(path, part)?.focus({ preventScroll: true });
+  return url;
 };
 
-const pathOf = (element, top) => {
-  const path = [];
-  for (let at = element; at !== top; at = at.parentElement) {
-    path.unshift([...at.parentElement.children].indexOf(at));
-  }
-  return path;
-};
-
-const atPath = (path, top) => path.reduce((at, index) => at?.children[index], top);
-
-// A response with an error status.
+// A response that is no update.
 class Refusal extends Error {}
 
 const problemOf = (error) => {
@@ -78,7 +47,8 @@ const problemOf = (error) => {
 class Live {
   constructor(place) {
     this.place = place;
-    this.url = place.dataset.live;
+    this.url = updateUrl(place);
+    this.enclosing = place.parentElement.closest("[data-live]");
     this.events = place.dataset.liveEvents;
     this.everyMs = 1000 * Number(place.dataset.liveEvery || 3);
     this.mode = "polling";
@@ -89,28 +59,28 @@ class Live {
       this.resting ? this.rest() : this.begin({ stale: true }),
     );
     // Parts with their own, slower updates catch up when the enclosing ones end.
-    place.parentElement.closest("[data-live]")?.addEventListener("live-done", () => {
+    this.enclosing?.addEventListener("live-done", () => {
       if (this.busy) this.again = true;
       else this.refresh();
     });
     this.begin();
   }
 
+  get done() {
+    return Boolean($("[data-live-done]", this.place));
+  }
+
   get resting() {
+    if (this.done && this.enclosing) return true;
     return document.hidden && !$("[data-live-background]", this.place);
   }
 
   begin({ stale = this.lastAt > 0 } = {}) {
-    // Don't replace finished parts, because the user may be clicking a link in them.
-    if ($("[data-live-done]", this.place)) {
-      this.done = true;
-      this.show();
-    }
-    if (this.done || this.resting) return;
+    if (this.resting) return;
     this.rest();
     if (stale) this.soon();
     // Browsers allow few connections to a server, so hidden tabs don't keep one.
-    if (this.events && window.EventSource && !document.hidden) this.listen();
+    if (this.events && window.EventSource && !document.hidden && !this.done) this.listen();
     else this.switchTo("polling");
   }
 
@@ -145,14 +115,15 @@ class Live {
   // Plan the next update, in case no event asks for one earlier.
   poll() {
     clearTimeout(this.pollTimer);
-    if (this.done || this.resting) return;
+    if (this.resting) return;
     const expectsEvents = this.mode === "live" && !this.failures;
-    const wait = expectsEvents ? SILENCE_MAX_MS : this.everyMs;
+    const everyMs = this.done ? ENDED_EVERY_MS : this.everyMs;
+    const wait = expectsEvents ? SILENCE_MAX_MS : everyMs;
     this.pollTimer = setTimeout(() => this.refresh(), wait);
   }
 
   soon() {
-    if (this.timer || this.done) return;
+    if (this.timer) return;
     const wait = Math.max(0, this.lastAt + GAP_MS - Date.now());
     this.timer = setTimeout(() => {
       this.timer = undefined;
@@ -194,8 +165,11 @@ class Live {
       signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS),
     }).finally(() => clearTimeout(slowTimer));
     const fresh = new DOMParser().parseFromString(await answer.text(), "text/html");
-    // The session has ended: reload to show the login.
-    if (answer.redirected && !$("[data-part]", fresh)) location.reload();
+    if (answer.redirected && !$("[data-live], [data-part]", fresh)) {
+      // The session has ended. Reloading shows the login, but would lose what has been typed.
+      if (!hasInput()) location.reload();
+      throw new Refusal("Updates need a new sign-in.");
+    }
     if (!answer.ok) throw new Refusal(`The server responded with status ${answer.status}.`);
     return fresh;
   }
@@ -209,24 +183,24 @@ class Live {
 
   swap(fresh) {
     if (fresh.title) document.title = fresh.title;
-    for (const part of $$("[data-part]", this.place)) {
-      const other = $(`[data-part="${CSS.escape(part.dataset.part)}"]`, fresh);
-      if (!other || isHeld(part) || movesButton(part, other) || same(part, other)) continue;
-      part.className = other.className;
-      replace(part, other);
+    const wasDone = this.done;
+    const main = $("main", fresh);
+    for (const part of main ? [$("main")] : $$("[data-part]", this.place)) {
+      const other = main ?? $(`[data-part="${CSS.escape(part.dataset.part)}"]`, fresh);
+      if (!other) continue;
+      merge(part, other);
       for (const listener of listeners) listener(part);
     }
-    if ($("[data-live-done]", this.place)) {
-      this.done = true;
-      this.again = false;
+    if (this.done && !wasDone) {
+      this.mode = "polling";
       this.rest();
       this.place.dispatchEvent(new Event("live-done"));
     }
   }
 
   get state() {
-    if (this.done) return "done";
-    return this.problem ? "away" : this.mode;
+    if (this.problem) return "away";
+    return this.done ? "done" : this.mode;
   }
 
   show() {
@@ -243,15 +217,7 @@ class Live {
   }
 }
 
-// Ignore relative times, which are updated separately.
-const same = (part, other) => stripped(part) === stripped(other);
-const stripped = (element) => {
-  const copy = element.cloneNode(true);
-  for (const time of $$("time[data-relative]", copy)) time.textContent = "";
-  for (const fold of $$("details", copy)) fold.removeAttribute("open");
-  return copy.innerHTML;
-};
-
 export const startLive = () => {
+  keepAnswer();
   for (const place of $$("[data-live]")) new Live(place);
 };
