@@ -639,6 +639,7 @@ CREATE TABLE awa.runtimes (
     except_queues text[],
     common_kinds text[],
     max_workers integer,
+    silent_since timestamp with time zone,
     releases_permits boolean,
     retention jsonb,
     CONSTRAINT runtimes_state_check CHECK ((state = ANY (ARRAY['alive'::text, 'stopped'::text, 'dead'::text])))
@@ -1101,7 +1102,8 @@ CREATE TABLE awa.past_runtimes (
     pid integer NOT NULL,
     state text NOT NULL,
     started_at timestamp with time zone NOT NULL,
-    ended_at timestamp with time zone NOT NULL
+    ended_at timestamp with time zone NOT NULL,
+    last_seen_at timestamp with time zone
 );
 CREATE VIEW awa.known_runtimes AS
  SELECT t.id,
