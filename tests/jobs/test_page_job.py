@@ -101,7 +101,7 @@ async def test_invalid_queue_name_is_rejected_with_the_reason(
     page = await console.get(f"/jobs/{job_id}")
     for queue in ("", "  ", "x" * 300):
         refused = await console.send(page, "/move", status=422, queue=queue)
-        assert refused.one(class_="error").text
+        assert refused.one(id="problem-queue").text
     assert (await world.job(job_id))["queue"] == "email"
 
 
@@ -162,7 +162,7 @@ async def test_invalid_json_for_a_callback_is_rejected(console: Visitor, world: 
     refused = await console.send(
         page, f"/callbacks/{callback}", status=422, response="complete", payload="{"
     )
-    assert any("JSON" in notice.text for notice in refused.all(class_="notice"))
+    assert "JSON" in refused.one(id="problem-payload").text
     assert await world.state(job_id) == "waiting_external"
 
 
