@@ -6,6 +6,8 @@ from dataclasses import asdict
 import pytest
 from playwright.async_api import expect
 
+import awa
+from awa.testing import drain
 from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.http.errors import all_routes
 from tests.fixtures.example_data import create_example_data
@@ -155,3 +157,33 @@ async def test_ended_session_does_not_reload_a_page_with_input(database_url, ope
 
         await expect(page.locator("[data-stale]")).to_contain_text("Updates need a new sign-in")
         await expect(queue).to_have_value("bulk")
+
+
+async def test_payload_of_a_signal_outlives_an_update(site, page):
+    @site.client.workflow
+    async def pay() -> None:
+        await awa.receive("approved", int)
+
+    job = await pay.enqueue()
+    await drain(site.client)
+    await visit(page, f"jobs/{job.id}")
+    await page.get_by_label("Payload").fill("4711")
+    await page.get_by_role("heading", level=1).click()
+    await update(page)
+
+    await expect(page.get_by_label("Payload")).to_have_value("4711")
+    await expect(button_to(page, "signals")).to_be_enabled()
+
+
+async def test_reason_of_an_approver_outlives_an_update(site, page):
+    await site.enqueue(3)
+    await site.client.set_approval_policy(more_than=1)
+    operation = await site.client.bulk.cancel("kind:send_email")
+    await visit(page, f"operations/{operation['id']}")
+    reason = page.locator("[data-part=gates] textarea")
+    await reason.fill("checked with Ada")
+    await page.get_by_role("heading", level=1).click()
+    await update(page)
+
+    await expect(reason).to_have_value("checked with Ada")
+    await expect(page.get_by_role("button", name="Approve this operation")).to_be_enabled()
