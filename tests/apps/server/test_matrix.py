@@ -23,7 +23,7 @@ METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 EXCEPTIONS = {
     "stranger": r"GET /(healthz|readyz|login|static/.*)|POST /(login|api/session)",
     "viewer": r"POST /(api/(batch-ops|rules|cron)/.*preview|logout|theme|operations/new/(list|check))|DELETE /api/session",
-    "operator": r"GET /queue/(drain|limits)",
+    "operator": r"GET /(queue/(drain|limits)|cron/remove)",
     "admin": r"DELETE /api/batch-ops|POST /api/dlq/purge|\w+ /dead-letters/purge.*",
 }
 
