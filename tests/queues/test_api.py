@@ -42,6 +42,7 @@ async def test_paused_queue_shows_the_token_name(new_api: NewApi, world: World) 
     assert paused["paused_reason"] == "outage"
     assert (paused["paused"], paused["paused_by"]) == (True, "deploy")
     again = (await new_api(tokens=TOKENS, token="admin").post("/api/queues/email/pause")).json()
+    assert "already paused by deploy" in again.pop("warnings")[0]
     assert again == paused
     assert await world.claim(queue="email") == []
     resumed = (await operator.post("/api/queues/email/resume")).json()
