@@ -93,7 +93,7 @@ class TaskSchedule:
         self.failures += 1
         self.alone = True
         longest_s = max(BACKOFF_MAX_S, self.task.interval_s)
-        pause_s = min(longest_s, self.task.interval_s * 2 ** min(self.failures, 16))
+        pause_s = Backoff(self.task.interval_s, longest_s).after(self.failures)
         self.next_s = self.earliest_s = time.monotonic() + pause_s
 
 

@@ -21,6 +21,7 @@ from awa.apps.supervisor.policy import Policy
 from awa.apps.supervisor.process import LAST_REPLY_S, REPLY_TIMEOUT_S, WorkerProcess
 from awa.apps.worker.support.status import WorkerStatus
 from awa.core.logs import Log
+from awa.core.support.waiting import Backoff
 from awa.core.units.formatting import quantity
 
 NO_CONNECTIONS: Final = "AWA_MAX_CONNECTIONS leaves no room for another process"
@@ -58,7 +59,7 @@ class Replacement:
         self._waived_s: float | None = None
         self._logged: set[tuple[str, bool]] = set()
         self._failed: WorkerProcess | None = None  # the latest successor
-        self._retry_pause_s = policy.check_interval_s
+        self._retry_pause = Backoff(policy.check_interval_s, policy.backoff_max_s)
         self._retry_s = 0.0
 
     @property
@@ -107,8 +108,7 @@ class Replacement:
         log.error("%s %s", successor, successor.exit_reason)
         await self._note_stall(cause, NO_SUCCESSOR)
         self._failed = successor
-        self._retry_s = monotonic() + self._retry_pause_s
-        self._retry_pause_s = min(2 * self._retry_pause_s, self._policy.backoff_max_s)
+        self._retry_s = monotonic() + self._retry_pause.advance()
         return False
 
     async def _note_stall(self, cause: Cause, obstacle: str) -> None:

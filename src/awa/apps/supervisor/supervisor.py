@@ -25,6 +25,7 @@ from awa.apps.supervisor.replacement import NO_CONNECTIONS, NO_SUCCESSOR, Cause,
 from awa.apps.supervisor.unresponsive import UnresponsiveProcesses
 from awa.apps.worker.support.status import WorkerStatus
 from awa.core.logs import Log
+from awa.core.support.waiting import Backoff
 from awa.core.telemetry.metrics import Family
 from awa.core.units.formatting import describe_exit, format_span, quantity
 
@@ -189,7 +190,7 @@ class Supervisor:
 
     async def _keep(self, process: WorkerProcess) -> None:
         """Keep a worker running, in this process or in those that replace it."""
-        crashes = 0
+        pause = Backoff(self._policy.backoff_s, self._policy.backoff_max_s)
         retiring: list[WorkerProcess] = []
         while True:
             self.current[process.number] = process
@@ -203,13 +204,14 @@ class Supervisor:
                     process,
                 )
                 metrics.REPLACED.add(1, "stopped")
-                crashes = 0
+                pause.reset()
                 process = await self._launch(process.number)
                 continue
             stable = monotonic() - process.began_s >= self._policy.stable_after_s
             # A job that kills its worker is stopped after a few crashes, and others shouldn't wait.
-            crashes = 1 if stable or process.started_jobs else crashes + 1
-            wait_s = min(self._policy.backoff_s * 2 ** (crashes - 1), self._policy.backoff_max_s)
+            if stable or process.started_jobs:
+                pause.reset()
+            wait_s = pause.advance()
             log.error("%s %s. Restarting it in %g s.", process, process.exit_reason, wait_s)
             metrics.REPLACED.add(1, "blocked" if process.killed else "crashed")
             if process.failed_on_database:  # a new container wouldn't help

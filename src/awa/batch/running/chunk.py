@@ -26,6 +26,7 @@ from awa.core.engine.maintaining.leases import Guard
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
 from awa.core.states import JobState
+from awa.core.support.waiting import Backoff
 
 # How many recorded items a later pass may skip to find pending ones.
 PASS_WALK_ROWS: Final = 20_000
@@ -118,7 +119,7 @@ def _pick(operation: BatchOperation, rows: int, params: dict[str, Any]) -> State
         "cursor": Jsonb(operation.cursor),
         "rows": rows,
         "walk": rows if passes == 1 else max(rows, PASS_WALK_ROWS),
-        "pause_s": min(PASS_WAIT_S * 2 ** min(passes - 1, 10), PASS_WAIT_MAX_S),
+        "pause_s": Backoff(PASS_WAIT_S, PASS_WAIT_MAX_S).after(passes - 1),
     }
 
 

@@ -304,7 +304,7 @@ class Runner:
                 self._busy[operation_id],
                 error,
             )
-        pause_s = min(BUSY_WAIT_S * 2 ** min(self._busy[operation_id], 10), BUSY_WAIT_MAX_S)
+        pause_s = Backoff(BUSY_WAIT_S, BUSY_WAIT_MAX_S).after(self._busy[operation_id])
         async with conn.transaction():
             await self._guard.enter(conn)
             await run.row(

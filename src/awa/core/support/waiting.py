@@ -70,6 +70,13 @@ class Backoff:
         self.next_s = min(interval_s * self.growth, self.longest_s)
         return interval_s
 
+    def after(self, steps: int) -> float:
+        """Return the interval once it has grown `steps` times, for callers that keep the count."""
+        try:
+            return min(self.first_s * self.growth**steps, self.longest_s)
+        except OverflowError:
+            return self.longest_s
+
     def reset(self) -> bool:
         """Start with the shortest interval again. Returns whether the next one was longer."""
         has_grown = self.next_s != self.first_s

@@ -16,6 +16,7 @@ from awa.core.db.errors import is_lost_connection
 from awa.core.errors import Conflict, text_of
 from awa.core.interpreter.cycles import free_soon
 from awa.core.outcome import Decision, TerminalError, decision_in
+from awa.core.support.waiting import Backoff
 from awa.core.tasks.prepare import NewJob
 from awa.core.tasks.task import is_async
 from awa.core.telemetry import tracing
@@ -460,7 +461,7 @@ class Step(Call[T_co]):
             self._failures += 1
             problem = StepFailed(self.key, self._failures, type(problem).__name__, text_of(problem))
             if self._failures < limit:
-                pause_s = min(2.0 ** (self._failures - 1), BACKOFF_MAX_S)
+                pause_s = Backoff(1.0, BACKOFF_MAX_S).after(self._failures - 1)
                 entry.key = f"{self.key}{OUTCOME}{self._failures}"
                 entry.wake_at_s = self._retry_at_s = replay.clock() + pause_s
                 # Don't log the error's text, which may contain a secret that the console masks.

@@ -17,6 +17,7 @@ from awa.core.context import CURRENT_REPLAY
 from awa.core.errors import AwaError
 from awa.core.interpreter.frames import can_read_frames
 from awa.core.outcome import TerminalError
+from awa.core.support.waiting import Backoff
 from awa.workflows.calls.children import time_children
 from awa.workflows.calls.inline import Step
 from awa.workflows.errors import Continuing, Stopped, Suspended, WaitFailed, WorkflowChanged
@@ -153,7 +154,7 @@ class _Runner:
 
     def __init__(self, replay: Replay) -> None:
         self._replay = replay
-        self._reload_s = RELOAD_FIRST_S
+        self._reload = Backoff(RELOAD_FIRST_S, RELOAD_MAX_S)
         self._reload_at_s = 0.0
 
     async def run(self) -> None:
@@ -278,7 +279,7 @@ class _Runner:
         replay = self._replay
         events = self._replay.events
         now_s = replay.clock()
-        self._reload_at_s = self._reload_at_s or now_s + self._reload_s
+        self._reload_at_s = self._reload_at_s or now_s + self._reload.advance()
         must_reload = len(events.parked) > len(replay.steps) + len(replay.running)
         times = [self._reload_at_s if must_reload else None]
         if events.next_due_s is not None and not events.holds_new(self._unfinished()):
@@ -292,7 +293,6 @@ class _Runner:
         self._collect()
         if must_reload and replay.clock() >= self._reload_at_s and not replay.outcome:
             replay.journal.refresh(await host.load())
-            self._reload_s = min(self._reload_s * 2, RELOAD_MAX_S)
             self._reload_at_s = 0.0
             for wait in events.parked:
                 events.reconsider(wait)

@@ -1,0 +1,13 @@
+"""The intervals between Awa's own retries."""
+
+import pytest
+
+from awa.core.support.waiting import Backoff
+
+
+@pytest.mark.parametrize("growth", [1.02, 2.0, 4])
+def test_interval_after_any_number_of_steps_equals_that_of_advancing(growth):
+    pause = Backoff(0.1, 60.0, growth)
+    advanced = [pause.advance() for _ in range(1_100)]  # 2.0 ** 1024 overflows
+    assert [pause.after(steps) for steps in range(1_100)] == pytest.approx(advanced)
+    assert advanced[-1] == 60.0
