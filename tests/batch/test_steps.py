@@ -61,11 +61,11 @@ async def test_list_of_ids_changes_only_the_jobs_of_the_search(conn, runner, cli
 
 
 async def test_each_link_and_form_of_a_preview_keeps_the_options(conn, console):
-    assert set(OPTIONS) == set(OPTION_FIELDS)
+    assert {*OPTIONS, "hold"} == set(OPTION_FIELDS)
     await add_jobs(conn, 3)
     await end(conn, "default", "failed")
     await add_jobs(conn, 1)
-    kept = OPTIONS | {"other_jobs": "9"}
+    kept = OPTIONS | {"other_jobs": "9", "hold": "off"}
     spread = {"retry.spread_seconds": "60"}
     page = await console.get(NEW, q="kind:work", op_kind="retry", check="1", **kept, **spread)
     links = [link for link in page.one("main").all("a") if f"{NEW}?" in link.attributes["href"]]
@@ -136,6 +136,27 @@ async def test_retry_of_repaired_jobs_leaves_out_an_undone_part(
     await undone(conn, runner, parts[restored])
     for part in parts:
         assert (await offered_retry(console, part)).says(f"{jobs} jobs will be")
+
+
+async def test_retry_of_repaired_jobs_leaves_out_an_undone_middle_part(conn, runner, console):
+    await add_jobs(conn, 5)
+    await fail_five(conn)
+    parts = [await submit(conn, "edit_args", WORK, {"set": {"bucket": "new"}}, max_jobs=1)]
+    for jobs in 3, 1:
+        await run_to_end(runner)
+        parts.append(await submit_continuation(conn, parts[-1]["id"], max_jobs=jobs))
+    await run_to_end(runner)
+    await undone(conn, runner, parts[1])
+    for part in parts:
+        assert (await offered_retry(console, part)).says("2 jobs will be")
+
+
+async def test_retry_of_repaired_jobs_follows_a_partial_undo_and_its_undo(conn, runner, console):
+    first, second = await edit_in_two_parts(conn, runner)
+    undo = await undone(conn, runner, second, max_jobs=1)
+    assert (await offered_retry(console, first)).says("4 jobs will be")
+    await undone(conn, runner, undo)
+    assert (await offered_retry(console, first)).says("5 jobs will be")
 
 
 @pytest.mark.parametrize(

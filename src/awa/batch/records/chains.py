@@ -65,6 +65,8 @@ class ChainStep:
     stop: Stop | None = None
     finalized_at: datetime | None = None
     is_purged: bool = False
+    undos: tuple[UUID, ...] = ()
+    """The undos whose jobs are still restored."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,6 +226,7 @@ def _step(rows: list[Row]) -> ChainStep:
         stop=_first_stop(rows),
         finalized_at=max(filter(None, (row["finalized_at"] for row in rows)), default=None),
         is_purged=any(row["purge_began_at"] for row in rows),
+        undos=tuple(sorted({undo for row in rows for undo in row["undos"]})),
     )
 
 

@@ -1,5 +1,6 @@
 -- name: chain
 -- Returns an operation and its continuations, with the number of jobs that undos have restored.
+-- `undos` has the IDs of those undos, unless they were undone in turn, or their records are purged.
 -- `whole_undos` has the filter and the spec of the undos that no limit, stop or error has cut short.
 -- The last columns are from the event of its stop, if it was stopped.
 -- index: batch_operations primary key, (first_operation) and (undo_of), batch_operation_events
@@ -9,6 +10,10 @@
 SELECT o.id, o.state, o.processed, o.submitted_at, o.finalized_at, o.purge_began_at,
        (SELECT coalesce(sum(u.processed), 0)::bigint FROM awa.batch_operations u
          WHERE u.undo_of = o.id) AS restored,
+       ARRAY(SELECT u.id FROM awa.batch_operations u
+              WHERE u.undo_of = o.id AND u.purge_began_at IS NULL AND u.processed > (
+                    SELECT coalesce(sum(r.processed), 0) FROM awa.batch_operations r
+                     WHERE r.undo_of = u.id)) AS undos,
        ARRAY(SELECT jsonb_build_object('filter', u.filter, 'spec', u.spec)
                FROM awa.batch_operations u
               WHERE u.undo_of = o.id AND u.state IN ('pending', 'scanning', 'running', 'completed')

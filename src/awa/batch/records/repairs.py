@@ -15,7 +15,7 @@ from awa.batch.selecting.footprint import Footprint
 from awa.batch.selecting.plan import ParsedOperation
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.query.advising import reruns
-from awa.core.query.filter import JobFilter
+from awa.core.query.filter import EXCLUSIONS_MAX_COUNT, JobFilter
 from awa.core.query.finding.count import count
 from awa.core.query.listed import with_named_ids
 from awa.core.states import JobState
@@ -37,7 +37,8 @@ def is_repair(operation: Operation) -> bool:
 async def to_retry(target: Target, operation: Operation) -> Unfinished | None:
     """Return the retry of the jobs that an ended repair has changed, and that haven't run since.
 
-    It covers the whole change: the first operation and its continuations.
+    It covers the whole change: the first operation and its continuations, without the jobs that an
+    undo has restored.
     """
     if not (is_repair(operation) and operation["finalized_at"]) or operation["purge_began_at"]:
         return None
@@ -46,8 +47,10 @@ async def to_retry(target: Target, operation: Operation) -> Unfinished | None:
     if not in_force:
         return None
     job_filter = await _repaired(target, operation, in_force)
-    if undone := [step for step in steps[steps.index(in_force[-1]) + 1 :] if step.restored]:
-        exclude = [*(job_filter.exclude or ()), {"operation_id": short(undone[0].id)}]
+    if undos := [undo for step in steps[steps.index(in_force[0]) :] for undo in step.undos]:
+        exclude = [*(job_filter.exclude or ()), *({"operation_id": short(undo)} for undo in undos)]
+        if len(exclude) > EXCLUSIONS_MAX_COUNT:  # no search selects only the repaired jobs
+            return None
         job_filter = suggestions.after(job_filter, [], exclude=exclude)
     try:
         jobs = total((await each(target, lambda conn: count(conn, job_filter))).values())
