@@ -46,6 +46,23 @@ async def test_link_to_another_search_keeps_the_typed_reason(site, page):
     await expect(page.locator("#go [name=reason]")).to_have_value("for the audit")
 
 
+@pytest.mark.parametrize("change", ["add_tags&add_tags.tags=a", "cancel"])
+async def test_later_previews_keep_the_choice_of_a_hold(site, page, change):
+    await site.enqueue(3, queue="email")
+    await visit(page, f"operations/new?q=queue:email&op_kind={change}&check=1")
+    hold = page.locator("#go [name=hold_jobs]")
+    proposed = await hold.is_checked()
+    for choice in not proposed, proposed, not proposed:
+        await hold.set_checked(choice)
+        for search in "queue:email id:1,2", "queue:email":
+            await page.locator("#q").fill(search)
+            await follow(page, page.locator("[name=check]"))
+            await expect(hold).to_be_checked(checked=choice)
+    await follow(page, page.locator("#go .op-submit button"))
+    (operation,) = await site.client.list_batch_operations()
+    assert (operation["hold_is_default"], operation["hold_jobs"]) == (False, not proposed)
+
+
 async def test_another_search_ends_the_preview_of_an_undo(site, page):
     await site.enqueue(3, queue="email")
     await site.work()
@@ -60,5 +77,8 @@ async def test_another_search_ends_the_preview_of_an_undo(site, page):
     await visit(page, f"operations/{operation['id']}/undo")
     await expect(page.locator("#go")).to_have_count(1)
     await page.locator("#undo-which > summary").click()
+    await page.locator("#go [name=reason]").fill("the wrong tag")
     await page.locator("#undo-which [name=q]").fill("id:1")
     await expect(page.locator("#go")).to_have_count(0)
+    await follow(page, page.get_by_role("button", name="Update the preview"))
+    await expect(page.locator("#go [name=reason]")).to_have_value("the wrong tag")

@@ -71,13 +71,12 @@ class Check:
     hold_choice: bool | None = None
     """The state of the checkbox of `hold_jobs`, if the operator has changed it."""
 
-    def with_hold(self, form: Form | None, inherited: bool | None = None) -> "Check":
-        """Return the check with the checkbox as it was sent. A continuation inherits its state."""
-        return replace(
-            self,
-            proposes_hold=self.spec.holds_by_default if inherited is None else inherited,
-            hold_choice=None if form is None else holds.from_form(form),
-        )
+    def with_hold(self, choice: bool | None, inherited: bool | None = None) -> "Check":
+        """Return the check with the operator's choice. A continuation inherits its proposal."""
+        proposal = self.spec.holds_by_default if inherited is None else inherited
+        check = replace(self, proposes_hold=proposal)
+        is_choice = check.can_hold and choice != proposal
+        return replace(check, hold_choice=choice if is_choice else None)
 
     @property
     def can_hold(self) -> bool:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, Final
 
+from awa.batch import holds
 from awa.batch.gates.trial import new_trial, read_trial
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.kinds.effects import Effect
@@ -29,7 +30,9 @@ PRIORITY_FIELD: Final = "priority"
 TRIAL_FIELDS: Final = ("trial", "min_success")
 REASON_FIELD: Final = "reason"
 OTHER_JOBS_FIELD: Final = "other_jobs"
-OPTION_FIELDS: Final = (REASON_FIELD, RATE_FIELD, PRIORITY_FIELD, *TRIAL_FIELDS)
+HOLD_FIELD: Final = "hold"
+"""The operator's choice for the checkbox `hold_jobs`: "on" or "off"."""
+OPTION_FIELDS: Final = (REASON_FIELD, RATE_FIELD, PRIORITY_FIELD, *TRIAL_FIELDS, HOLD_FIELD)
 """The fields of the last step that each later preview keeps, also that of the dead letters."""
 PRIVATE_FIELDS: Final = ("edit_args.set", "signal.payload")
 """These may contain secrets, so they are never part of a URL."""
@@ -110,6 +113,11 @@ class OperationForm:
         return None if self.kind is None else self.kind.name
 
     @property
+    def hold(self) -> bool | None:
+        """The choice for `hold_jobs` in an earlier preview, if the operator has made one."""
+        return {"on": True, "off": False}.get(self.options.get(HOLD_FIELD, ""))
+
+    @property
     def spec_texts(self) -> dict[str, str]:
         """The fields of the selected kind as they were entered, for forms that keep them."""
         return {
@@ -182,6 +190,8 @@ def read_operation(fields: Mapping[str, str], now: datetime) -> OperationForm:
     form = OperationForm(_with_ids(fields.get("q", ""), fields.get("ids", "")))
     form.texts = {name: text.strip() for name, text in fields.items() if "." in name}
     form.options = {name: fields[name] for name in OPTION_FIELDS if fields.get(name)}
+    if (hold := holds.from_form(fields)) is not None:
+        form.options[HOLD_FIELD] = "on" if hold else "off"
     form.has_consent = "consent" in fields
     if (jobs := fields.get(OTHER_JOBS_FIELD, "")).isdecimal() and len(jobs) < 18 and int(jobs):
         form.other_jobs = int(jobs)

@@ -20,7 +20,7 @@ from awa.batch.kinds.effects import Effect
 from awa.batch.pages import check as pages
 from awa.batch.pages import last_list
 from awa.batch.pages.check import Check, Refusal, form_context, submit_checked, submit_commands
-from awa.batch.pages.form import OPTION_FIELDS, OperationForm, read_operation
+from awa.batch.pages.form import OperationForm, read_operation
 from awa.batch.previewing.outline import leaving_out, needing_consent
 from awa.batch.previewing.preview import preview
 from awa.batch.rows import Operation, Preview
@@ -170,7 +170,7 @@ async def _page(
             except ValidationError as error:  # the change doesn't fit the search
                 operation.problems |= _field_problem(operation.spec, operation.filter, error)
     if check:
-        check = check.with_hold(form)
+        check = check.with_hold(operation.hold)
     letters_url = _letters_url(request, operation)
     if check and letters_url and form is None and _retries_only_letters(check):
         return go_to(request, letters_url)
@@ -193,7 +193,6 @@ async def _page(
         **form_context(request, form, refusal, check, operation.options),
         **_third_step(request, operation, check, full_check, first_step["cause"]),
         consent={"consent": 1} if has_consent else {},
-        option_fields=OPTION_FIELDS,
         slow=slow,
         list_form=list_form,
         list_problem=list_problem,

@@ -78,6 +78,7 @@ async def _undo_page(
 ) -> Response:
     hidden = {"also_ran": "1"} if also_ran else {}
     context: dict[str, Any] = {"q": q, "also_ran": also_ran, "hidden": hidden}
+    context["kept"] = request.query_params
     try:
         typed = _search(q)
     except ValidationError as error:
@@ -170,7 +171,8 @@ async def _page(
                 check = await pages.check(target, spec, read_preview)
                 check = replace(check, preview=with_fixed_search(check.preview))
                 if step == "continue":
-                    check = check.with_hold(form, holds.chosen_for(operation))
+                    choice = None if form is None else holds.from_form(form)
+                    check = check.with_hold(choice, holds.chosen_for(operation))
         except (Conflict, ValidationError) as error:
             refused = error.message
         except TooSlow:

@@ -1,7 +1,7 @@
 // Counts the jobs while you type, and removes the check when the form above it changes.
 
 import { $, on, onAny } from "./dom.js";
-import { lapse } from "./preview.js";
+import { addOptions, lapse } from "./preview.js";
 
 const PAUSE_MS = 250;
 const SEARCH_PASTE_MAX_CHARS = 200;
@@ -13,7 +13,6 @@ const search = $("#q");
 const which = $("#which");
 const check = $("#check");
 const list = $("#list");
-const go = $("#go");
 
 let timer;
 let asking;
@@ -86,16 +85,9 @@ on(form, "input", (event) => {
   if (isPartOfChange(event.target) || event.target.form === list) lapse();
 });
 
-// The next preview keeps the options that were typed into this one, even if it has lapsed.
-const addOptions = (fields) => {
-  for (const name of form.dataset.options.split(" ")) {
-    const field = go?.elements[name];
-    if (field && field.type !== "hidden") fields.set(name, field.value);
-  }
-};
 const leadsHere = (address) => new URL(address).pathname.startsWith(form.dataset.which);
 on(document, "formdata", ({ target, formData }) => {
-  if (target !== go && leadsHere(target.action)) addOptions(formData);
+  if (target.getAttribute("id") !== "go" && leadsHere(target.action)) addOptions(formData);
 });
 onAny("click", "#operation a[href], #check a[href]", (_, link) => {
   if (!leadsHere(link.href)) return;
