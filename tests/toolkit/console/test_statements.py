@@ -3,11 +3,13 @@
 from urllib.parse import unquote
 
 import pytest
+from psycopg import AsyncConnection
 
 from awa.core.engine.observing import statistics
 from awa.core.query.finding.variants import UNLISTED, label
 from awa.dead_letters import service as dead_letters
 from awa.toolkit.console import render
+from tests.fixtures.deploys import worker_of
 
 
 async def add_letters(world, *messages, kind="send"):
@@ -31,6 +33,19 @@ async def test_cause_with_two_codes_is_labelled_with_both(world, console):
     discard = await console.get("/dead-letters/purge/confirm", fingerprint=cause)
     assert discard.says("“HTTP 404 from the bank” (10 jobs)")
     assert discard.says("“HTTP 503 from the bank” (10 jobs)")
+
+
+async def test_label_of_a_cause_covers_all_databases(two, fleet_app, visit):
+    for url, code in zip(two.urls.values(), (404, 503), strict=True):
+        async with await AsyncConnection.connect(url, autocommit=True) as conn:
+            world = await worker_of(conn, None)
+            await add_letters(world, *[f"HTTP {code} from the bank"] * 10)
+            (group,) = await dead_letters.groups(conn)
+    console = visit(app=fleet_app)
+    await console.log_in("operator")
+    for path in "/jobs", "/operations/new":
+        page = await console.get(path, q=f"cause:{group['fingerprint']}")
+        assert page.says("E: HTTP 404 or 503 from the bank")
 
 
 @pytest.mark.parametrize(

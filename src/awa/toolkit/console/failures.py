@@ -7,7 +7,7 @@ from fastapi import Request
 
 from awa.core.errors import TooSlow
 from awa.core.query.filter import JobFilter
-from awa.core.query.finding.causes import Cause, causes, example
+from awa.core.query.finding.causes import Cause, causes, common_message, examples
 from awa.toolkit.console import charts
 from awa.toolkit.fleet import Target, each
 from awa.toolkit.http.context import actor_of, served
@@ -46,8 +46,8 @@ async def example_error(
     """
     if job_filter is None or job_filter.error_fingerprint is None:
         return None
-    examples = await each(target, lambda conn: example(conn, job_filter, job_ids))
-    return next(filter(None, examples.values()), None)
+    errors = await each(target, lambda conn: examples(conn, job_filter, job_ids))
+    return common_message([error for part in errors.values() for error in part])
 
 
 def failed_attempts(rates: charts.Row) -> float | None:

@@ -1,10 +1,10 @@
 """The causes of failures: jobs grouped by the fingerprint of their last error."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from datetime import datetime
 from itertools import chain, zip_longest
-from typing import Any, Final, TypedDict
+from typing import Final, TypedDict
 
 from awa.core.db import run
 from awa.core.db.reading import bounded
@@ -101,26 +101,31 @@ async def merged_errors(conn: Connection, job_filter: JobFilter) -> list[str]:
     return warning(errors, is_one_cause=True)
 
 
-async def example(conn: Connection, job_filter: JobFilter, job_ids: Sequence[int]) -> str | None:
-    """Return a message for the filter's cause, from these jobs or else from a sample.
-
-    If they have several variants of the cause, the message covers all of them.
-    """
+async def examples(conn: Connection, job_filter: JobFilter, job_ids: Sequence[int]) -> list[Row]:
+    """Return errors with the filter's cause, from these jobs or else from a sample."""
     fingerprint = job_filter.error_fingerprint
     params = {"ids": list(job_ids), "fingerprint": fingerprint}
     try:
         async with bounded(conn, "reading the errors", "try again in a moment"):
             errors = await run.rows(conn, "finding/example_error", params)
-        sample = [] if errors else await causes(conn, queue=job_filter.queue, kind=job_filter.kind)
+        sample = [] if errors else await groups(conn, queue=job_filter.queue, kind=job_filter.kind)
     except TooSlow:
-        return None  # the caller shows the fingerprint
-    cause: Mapping[str, Any] | None
-    if errors:
-        messages = [(error["error"], 1) for error in errors]
-        cause = errors[0] | {"variants": variants(messages, Count(len(errors)))}
-    else:
-        cause = next((cause for cause in sample if cause["fingerprint"] == fingerprint), None)
-    return ": ".join(filter(None, [cause["error_kind"], label(cause)])) if cause else None
+        return []  # the caller shows the fingerprint
+    return errors + [
+        {"error_kind": row["error_kind"], "error": message}
+        for row in sample
+        if row["fingerprint"] == fingerprint
+        for message, _ in chain.from_iterable(row["messages"])
+    ]
+
+
+def common_message(errors: Sequence[Row]) -> str | None:
+    """Return a message that covers all `examples`, of one database or of several."""
+    if not errors:
+        return None
+    forms = variants(((error["error"], 1) for error in errors), Count(len(errors)))
+    message = label(errors[0] | {"variants": forms})
+    return ": ".join(filter(None, [errors[0]["error_kind"], message]))
 
 
 def _cause(rows: list[Row]) -> Cause:
