@@ -1,5 +1,6 @@
 """The text and the JSON document of a notice."""
 
+import re
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Final, TypedDict
@@ -19,6 +20,8 @@ DETAIL_MAX_CHARS: Final = 300
 LISTED_MAX_OTHERS: Final = 10
 # Suggested searches need this term as it is. Its ">" neither begins a line nor closes a tag.
 _ATTEMPTS_TERM: Final = "attempt:>="
+# The last word of a shortened text. A longer run of characters, such as JSON, is cut anywhere.
+_CUT_WORD: Final = re.compile(r"\s+\S{0,60}\Z")
 
 
 class ShownFinding(TypedDict):
@@ -136,7 +139,8 @@ def _shown(finding: Row, database: str | None) -> ShownFinding:
 
 def _short(text: str, max_chars: int) -> str:
     text = without_url_secrets(text)
-    text = text if len(text) <= max_chars else f"{text[: max_chars - 1]}…"
+    if len(text) > max_chars:
+        text = _CUT_WORD.sub(" ", text[: max_chars - 1], count=1) + "…"
     return _ATTEMPTS_TERM.join(map(inert, text.split(_ATTEMPTS_TERM)))
 
 
