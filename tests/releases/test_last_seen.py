@@ -49,3 +49,16 @@ async def test_workers_page_shows_a_crash_and_a_paused_release(conn, client, con
     assert page.says("1 process crashed or stopped responding")
     assert "paused" in page.row("bad-release").text
     assert "paused" not in page.row("good-release").text
+
+
+async def test_pause_and_resume_do_not_count_a_silent_worker(conn, client):
+    await killed_worker(conn)
+    assert (await client.pause_release("1.5"))["workers"] == 0
+    assert (await client.resume_release("1.5"))["workers"] == 0
+
+
+async def test_pause_warns_if_the_only_other_worker_is_silent(conn, client):
+    await killed_worker(conn)
+    await worker_of(conn, "1.6")
+    (warning,) = (await client.pause_release("1.6"))["warnings"]
+    assert "default has no other worker" in warning

@@ -149,7 +149,9 @@ async def runtimes_page(
             stale_after_s=served(request).settings.stale_after_s,
         )
         dead = await run.row(conn, "monitoring/dead_runtimes")
-        paused = await run.rows(conn, "releases/paused")
+        paused = await run.rows(
+            conn, "releases/paused", {"stale_s": served(request).settings.stale_after_s}
+        )
     findings = (await overview(served(request)))["diagnosis"]["findings"]
     return render(
         request,

@@ -61,7 +61,14 @@ async def pause_release(
     """Stop the workers of a release from claiming jobs. Jobs that they have started finish."""
     async with target_of(request, Use.URGENT) as target:
         actor = actor_of(request).name
-        return await service.pause(target, release, actor, body.reason, allow_unknown=allow_unknown)
+        return await service.pause(
+            target,
+            release,
+            actor,
+            body.reason,
+            allow_unknown=allow_unknown,
+            stale_after_s=served(request).settings.stale_after_s,
+        )
 
 
 @router.post(
@@ -73,4 +80,6 @@ async def resume_release(
 ) -> service.Release:
     """Let the workers of a release claim jobs again."""
     async with target_of(request, Use.CHANGE) as target:
-        return await service.resume(target, release, body.reason)
+        return await service.resume(
+            target, release, body.reason, stale_after_s=served(request).settings.stale_after_s
+        )

@@ -69,7 +69,14 @@ async def pause(
     ] = False,
 ) -> None:
     """Stop the workers of a release from claiming jobs. Running jobs finish."""
-    row = await session.call(service.pause, release, None, reason, allow_unknown=allow_unknown)
+    row = await session.call(
+        service.pause,
+        release,
+        None,
+        reason,
+        allow_unknown=allow_unknown,
+        stale_after_s=Settings.from_env().stale_after_s,
+    )
     words = f"The workers of the release {release} claim no more jobs. Running jobs finish."
     session.out.result(row, words)
     if row["deployed_at"] is not None:
@@ -81,7 +88,9 @@ async def pause(
 @in_session
 async def resume(session: Session, release: ReleaseName, reason: Reason = None) -> None:
     """Let the workers of a release claim jobs again."""
-    row = await session.call(service.resume, release, reason)
+    row = await session.call(
+        service.resume, release, reason, stale_after_s=Settings.from_env().stale_after_s
+    )
     session.out.result(row, f"The workers of the release {release} claim jobs again.")
 
 

@@ -67,7 +67,12 @@ class ReleaseMethods(ClientBase):
             NotFound: If no worker has reported the release, and `allow_unknown` isn't set.
         """
         paused_release = await service.pause(
-            self._databases, release, paused_by, reason, allow_unknown=allow_unknown
+            self._databases,
+            release,
+            paused_by,
+            reason,
+            allow_unknown=allow_unknown,
+            stale_after_s=self.settings.stale_after_s,
         )
         return remarks.logged(paused_release)
 
@@ -85,4 +90,6 @@ class ReleaseMethods(ClientBase):
             ValidationError: If an argument is invalid.
             NotFound: If the release is unknown.
         """
-        return await service.resume(self._databases, release, reason)
+        return await service.resume(
+            self._databases, release, reason, stale_after_s=self.settings.stale_after_s
+        )

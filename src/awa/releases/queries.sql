@@ -2,7 +2,7 @@
 -- Returns releases with their workers: those that run or are paused, then the latest deploys.
 -- index: past_runtimes (release)
 -- bound: the releases, the runtimes of the last day, and the older runtimes of max_rows releases
--- params: release (null: all), max_rows, stale_s (null: silent workers count until declared dead)
+-- params: release (null: all), max_rows, stale_s (workers that have been silent longer don't count)
 WITH recent AS MATERIALIZED (
     SELECT t.release,
            count(*) FILTER (WHERE t.state = 'alive' AND (
@@ -47,10 +47,13 @@ UPDATE awa.releases SET paused_at = NULL, paused_by = NULL, paused_reason = NULL
 -- name: paused
 -- Returns the paused releases that have workers, and their queues that have no other worker.
 -- bound: the paused releases, and the runtimes of the last day
+-- params: stale_s (workers that have been silent longer don't count)
 WITH workers AS MATERIALIZED (
     SELECT t.id, t.release, r.paused_at, r.paused_by, r.paused_reason
       FROM awa.runtimes t LEFT JOIN awa.releases r ON r.release = t.release
      WHERE t.state = 'alive' AND 'worker' = ANY (t.roles)
+       AND (awa.last_seen(t.state, t.heartbeat_at, t.silent_since, t.ended_at)
+            < clock_timestamp() - make_interval(secs => %(stale_s)s)) IS NOT TRUE
        AND EXISTS (SELECT FROM awa.releases p WHERE p.paused_at IS NOT NULL)
 ), served AS MATERIALIZED (
     SELECT o.release, o.paused_at, s.queue FROM workers o JOIN awa.served_queues() s USING (id)

@@ -70,6 +70,7 @@ async def pause(
     reason: str | None = None,
     *,
     allow_unknown: bool = False,
+    stale_after_s: float | None = None,
 ) -> Release:
     """Stop the workers of a release from claiming.
 
@@ -85,8 +86,8 @@ async def pause(
 
     async def work(_: str, conn: Connection) -> tuple[Row, list[str]]:
         await run.count(conn, "releases/pause", params)
-        paused = await run.rows(conn, "releases/paused")
-        row = await _read(conn, release)
+        paused = await run.rows(conn, "releases/paused", {"stale_s": stale_after_s})
+        row = await _read(conn, release, stale_after_s)
         return row, [*dropped_pause(row, paused_by, reason), *_unserved(paused, release)]
 
     outcome = (await gather(target, work)).check()
@@ -97,14 +98,16 @@ async def pause(
     return remarks.added(cast("Release", row), warnings)
 
 
-async def resume(target: Target, release: str, reason: str | None = None) -> Release:
+async def resume(
+    target: Target, release: str, reason: str | None = None, *, stale_after_s: float | None = None
+) -> Release:
     """Let the workers of a release claim again. Raises NotFound."""
     check_release(release)
 
     async def work(_: str, conn: Connection) -> Row:
         async with because(conn, reason):
             await run.count(conn, "releases/resume", {"release": release})
-            return await _read(conn, release)
+            return await _read(conn, release, stale_after_s)
 
     return cast("Release", _combined((await gather(target, work)).check(NotFound)))
 
@@ -124,8 +127,9 @@ async def _require(target: Target, release: str) -> None:
         )
 
 
-async def _read(conn: Connection, release: str) -> Row:
-    row = await run.row(conn, "releases/list", {"release": release, "max_rows": 1, "stale_s": None})
+async def _read(conn: Connection, release: str, stale_after_s: float | None) -> Row:
+    params = {"release": release, "max_rows": 1, "stale_s": stale_after_s}
+    row = await run.row(conn, "releases/list", params)
     if row is None:
         raise NotFound(
             f"there is no release {release!r}", hint="to list the releases, run: awa release list"

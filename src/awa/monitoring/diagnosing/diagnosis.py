@@ -101,7 +101,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
             {"stale_s": stale_after_s, "max_rows": TROUBLED_MAX_ROWS},
             list,
         ),
-        "releases": Query("releases/paused", {}, list),
+        "releases": Query("releases/paused", {"stale_s": stale_after_s}, list),
         "leader": runtimes.leader_query(),
         "statistics": statistics.freshness(),
         **failure_findings.queries(),
