@@ -37,6 +37,13 @@ ON CONFLICT (release) DO UPDATE
  WHERE r.paused_at IS NULL
 
 
+-- name: lock
+-- Returns the pause of a release, which then can't change until the transaction ends.
+-- params: release
+SELECT paused_at, paused_by, paused_reason FROM awa.releases WHERE release = %(release)s
+   FOR NO KEY UPDATE
+
+
 -- name: resume
 -- Resumes a release. A trigger wakes its workers.
 -- params: release

@@ -112,6 +112,11 @@ async def resume(
     return cast("Release", _combined((await gather(target, work)).check(NotFound)))
 
 
+async def locked(conn: Connection, release: str) -> Row | None:
+    """Return the pause of a release, which then can't change until the transaction ends."""
+    return await run.row(conn, "releases/lock", {"release": check_release(release)})
+
+
 async def _require(target: Target, release: str) -> None:
     params = {"name": release, "max_rows": remarks.RELEASES_SHOWN_COUNT}
     outcome = await gather(
