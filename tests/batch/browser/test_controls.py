@@ -176,8 +176,8 @@ async def test_rate_can_be_set_before_the_start(site: Site, open_page: OpenPage)
     await expect(problem).to_contain_text("'as fast as you can'")
     assert await site.client.list_batch_operations() == []
 
-    await page.locator("[name=max_rows_per_second]").fill("1,200")
-    await expect(page.locator("[name=priority]")).to_have_value("1")
+    await page.locator("#f-max_rows_per_second").fill("1,200")
+    await expect(page.locator("#go [name=priority]")).to_have_value("1")
     await follow(page, submit_button(page, "40 jobs"))
     await expect(page.locator(DONE)).to_be_visible()
     (operation,) = await site.client.list_batch_operations()

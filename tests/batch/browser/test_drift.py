@@ -43,7 +43,7 @@ async def test_jobs_that_were_not_shown_are_not_changed(site: Site, open_page: O
     assert await site.count(queue="email") == 1_200
 
     # The new check contains all values of the old one.
-    await expect(page.locator("[name=reason]")).to_have_value("provider is down")
+    await expect(page.locator("#go [name=reason]")).to_have_value("provider is down")
     await page.locator("[name=typed]").fill("1200")
     await follow(page, submit_button(page, "1,200 jobs"))
     await all_accounted_for(page, "1,200")
