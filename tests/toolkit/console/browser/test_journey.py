@@ -69,7 +69,7 @@ async def test_operator_finds_and_moves_the_jobs_of_one_customer(
         await follow(page, submit)
         await expect(page.locator("#h-typed.problem")).to_be_visible()
         assert await site.count(queue="escalations") == 0
-        await expect(page.locator("[name=reason]")).to_have_value("provider is down")
+        await expect(page.locator("#go [name=reason]")).to_have_value("provider is down")
         await page.locator("[name=typed]").fill("1,700")
         await follow(page, submit)
 
