@@ -61,6 +61,13 @@ def test_help_command_prints_the_same_page_as_the_option(bare, words):
     assert (ran.code, ran.out) == (0, bare(*words, "--help").out)
 
 
+@pytest.mark.parametrize("words", [[], ["bulk"]])
+def test_missing_command_prints_the_page_and_a_short_error(bare, words):
+    ran = bare(*words)
+    assert ran.out.strip() == bare(*words, "--help").out.strip()
+    assert "Usage" not in ran.err
+
+
 def test_help_works_without_docstrings():
     command = [sys.executable, "-OO", "-m", "awa", "queue", "--help"]
     assert "pause" in subprocess.check_output(command, text=True)

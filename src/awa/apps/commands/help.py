@@ -3,8 +3,6 @@
 Lines of a command's `epilog` that start with "$ " are its examples.
 """
 
-import shutil
-import textwrap
 from functools import partial
 from typing import Any, Final
 
@@ -13,7 +11,6 @@ import typer
 from awa.core.errors import respelled
 from awa.toolkit.hints import offers_command
 
-PAGE_MAX_COLUMNS: Final = 100
 NAME_MAX_COLUMNS: Final = 26
 
 
@@ -26,35 +23,29 @@ def use_for(command: Any) -> Any:
 
 
 def show(command: Any, context: Any, _formatter: Any) -> None:
-    """Print the help of a command."""
-    subcommands = list(getattr(command, "commands", {}).values())
+    """Print the help of a command. Text for `_formatter` would end up in usage errors."""
+    subcommands = getattr(command, "commands", {}).values()
     visible = [param for param in command.get_params(context) if not param.hidden]
     arguments = [param for param in visible if param.param_type_name == "argument"]
+    options = [param for param in visible if param not in arguments]
     epilog = (command.epilog or "").splitlines()
     examples = [line[2:] for line in epilog if line.startswith("$ ")]
-    usage = [context.command_path]
-    if subcommands:
-        usage.append("COMMAND")
-    usage += map(_argument, arguments)
-    parameters = [(param, "Arguments", _value(param), _meaning(param)) for param in arguments] + [
-        (param, "Options", _option(param), _meaning(param))
-        for param in visible
-        if param not in arguments
-    ]
-    blocks = [
-        *(_wrapped(text) for text in (command.help or "").split("\n\n")),
-        _section("Usage", [" ".join([*usage, "[OPTIONS]"])]),
-        *_panels([(child, "Commands", child.name, _summary(child)) for child in subcommands]),
-        _section("Examples" if len(examples) > 1 else "Example", examples),
-        *_panels(parameters),
-        *(_closing_lines(line) for line in epilog if not line.startswith("$ ")),
-    ]
-    typer.echo("\n\n".join("\n".join(lines) for lines in blocks if any(lines)))
-
-
-def _closing_lines(text: str) -> list[str]:
-    """Wrap a line of the epilog, unless it suggests a command."""
-    return [respelled(text)] if offers_command(text) else _wrapped(text)
+    usage = [context.command_path, *(["COMMAND"] if subcommands else map(_argument, arguments))]
+    page = context.make_formatter()
+    page.write_text(command.help or "")
+    _section(page, "Usage", [" ".join([*usage, "[OPTIONS]"])])
+    _panels(page, "Commands", [(child, child.name, _summary(child)) for child in subcommands])
+    _section(page, "Examples" if len(examples) > 1 else "Example", examples)
+    _panels(page, "Arguments", [(param, _value(param), _meaning(param)) for param in arguments])
+    _panels(page, "Options", [(param, _option(param), _meaning(param)) for param in options])
+    for line in epilog:
+        if not line.startswith("$ "):
+            page.write_paragraph()
+            if offers_command(line):  # it must stay on one line to be copied
+                page.write(f"{respelled(line)}\n")
+            else:
+                page.write_text(line)
+    typer.echo(page.getvalue(), nl=False)
 
 
 def _summary(command: Any) -> str:
@@ -62,29 +53,22 @@ def _summary(command: Any) -> str:
     return str(command.help or "").partition("\n\n")[0]
 
 
-def _section(title: str, lines: list[str]) -> list[str]:
-    return lines and [typer.style(title, bold=True), *(f"  {line}".rstrip() for line in lines)]
+def _section(page: Any, title: str, lines: list[str]) -> None:
+    if lines:
+        page.write("\n  ".join([f"\n{typer.style(title, bold=True)}", *lines]) + "\n")
 
 
-def _panels(rows: list[tuple[Any, str, str, str]]) -> list[list[str]]:
+def _panels(page: Any, default: str, rows: list[tuple[Any, str, str]]) -> None:
     """List the name and text of each command or parameter below its panel, or the default one."""
-    width = max((len(name) for _, _, name, _ in rows if len(name) <= NAME_MAX_COLUMNS), default=0)
-    panels: dict[str, list[str]] = {}
-    for entry, default, name, text in rows:
-        text_lines = _wrapped(text, indent=width + 4)
-        if len(name) > width:  # a long name gets a line of its own
-            text_lines.insert(0, "")
-        first, *others = text_lines
+    panels: dict[str, list[tuple[str, str]]] = {}
+    for entry, name, text in rows:
         # In Typer 0.19, --help is a plain option of Click, without a panel.
-        lines = panels.setdefault(getattr(entry, "rich_help_panel", None) or default, [])
-        lines.append(f"{typer.style(name.ljust(width), fg='cyan')}  {first}")
-        lines += [" " * (width + 2) + line for line in others]
-    return [_section(title, lines) for title, lines in panels.items()]
-
-
-def _wrapped(text: str, indent: int = 0) -> list[str]:
-    width = max(min(shutil.get_terminal_size().columns, PAGE_MAX_COLUMNS) - indent, 20)
-    return textwrap.wrap(" ".join(text.split()), width, break_on_hyphens=False) or [""]
+        title = getattr(entry, "rich_help_panel", None) or default
+        panels.setdefault(title, []).append((typer.style(name, fg="cyan"), text))
+    for title, entries in panels.items():
+        page.write(f"\n{typer.style(title, bold=True)}\n")
+        with page.indentation():
+            page.write_dl(entries, NAME_MAX_COLUMNS)
 
 
 def _argument(argument: Any) -> str:
