@@ -300,25 +300,22 @@ def _cell_of(row: Mapping[str, Any], column: Column) -> Text:
 
 
 def _widths(cells: Sequence[Sequence[Text]], columns: Sequence[Column], width: int) -> list[int]:
-    """Return the widths of the columns. Elastic ones share what is left."""
+    """Return the widths of the columns. To fit, minor and then the widest elastic ones shrink."""
     needs = [
         max([len(column.title), *(_width_of(line[index]) for line in cells)])
         for index, column in enumerate(columns)
     ]
-    elastic = [index for index, column in enumerate(columns) if column.elastic]
-    rigid = sum(need for index, need in enumerate(needs) if index not in elastic)
-    free_width = width - rigid - (len(columns) - 1) * GAP_WIDTH
-    for index in reversed(elastic):
-        if columns[index].minor:
-            available = free_width - sum(needs[other] for other in elastic if other != index)
-            needs[index] = min(needs[index], max(available, MINOR_MIN_WIDTH))
-    # Starting with the narrowest, because wider columns can use what it leaves.
-    elastic.sort(key=needs.__getitem__)
-    for rank, index in enumerate(elastic):
-        reserved = sum(min(needs[later], columns[later].min_width) for later in elastic[rank + 1 :])
-        share = min(free_width // (len(elastic) - rank), free_width - reserved)
-        needs[index] = min(needs[index], max(share, columns[index].min_width))
-        free_width -= needs[index]
+    least = {
+        index: MINOR_MIN_WIDTH if column.minor else column.min_width
+        for index, column in enumerate(columns)
+        if column.elastic
+    }
+    for index, least_width in least.items():  # which limits the steps below
+        needs[index] = min(needs[index], max(width, least_width))
+    for _ in range(sum(needs) + (len(columns) - 1) * GAP_WIDTH - width):
+        if not (wide := [index for index in least if needs[index] > least[index]]):
+            break
+        needs[max(wide, key=lambda index: (columns[index].minor, needs[index]))] -= 1
     return needs
 
 
