@@ -83,7 +83,7 @@ async def test_server_runs_without_connection_limits_on_an_unknown_uvicorn(
     change: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     if change == "attribute":
-        monkeypatch.setattr("awa.apps.server.connections.FlowControl", lambda _: object())
+        monkeypatch.setattr("awa.apps.server.connections.H11Protocol", lambda **_: object())
     else:
         monkeypatch.delattr("awa.apps.server.connections", raising=False)
         monkeypatch.setitem(sys.modules, "awa.apps.server.connections", None)

@@ -1,6 +1,6 @@
 """Awa reads the parameters of its endpoints as FastAPI does."""
 
-from awa.toolkit.http.errors import _flat, all_routes
+from awa.toolkit.http.errors import all_routes
 from awa.toolkit.http.parameters import body_model, query_names
 from awa.toolkit.http.route import GuardedRoute
 from tests.fixtures.api import local_app
@@ -13,7 +13,6 @@ def aliases_in(dependant):
 
 def test_parameters_of_every_route_are_those_that_fastapi_finds():
     app = local_app("postgresql://127.0.0.1:1/nowhere")
-    assert all_routes(app) == list(_flat(app.routes))
     routes = [route for route in all_routes(app) if isinstance(route, GuardedRoute)]
     assert len(routes) > 50
     for route in routes:

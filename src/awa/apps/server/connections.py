@@ -17,7 +17,6 @@ from typing import Any, Final
 
 import h11
 from uvicorn import Config
-from uvicorn.protocols.http.flow_control import FlowControl
 from uvicorn.protocols.http.h11_impl import H11Protocol
 from uvicorn.server import ServerState
 
@@ -86,9 +85,8 @@ def _allow_descriptors() -> int:
 def require_known_protocol(config: Config) -> None:
     """Raise AttributeError or TypeError unless uvicorn's protocol has what this module uses."""
     protocol = H11Protocol(config=config, server_state=ServerState(), app_state={})
-    attrgetter("client", "config", "cycle", "flow", "loop", "scope", "transport")(protocol)
+    attrgetter("client", "config", "cycle", "loop", "scope", "transport")(protocol)
     attrgetter("on_response_complete", "send_400_response", "conn.their_state")(protocol)
-    attrgetter("write_paused")(FlowControl(asyncio.Transport()))
 
 
 class LimitedProtocol(H11Protocol):
@@ -99,6 +97,7 @@ class LimitedProtocol(H11Protocol):
         self.conn = _Parser(h11.SERVER, HEAD_MAX_BYTES)
         self._peers = peers
         self._timer: asyncio.TimerHandle | None = None
+        self._is_buffer_full = False
 
     def is_stranger(self) -> bool:
         """Return whether there was no request yet, or the latest one had no credential."""
@@ -138,7 +137,12 @@ class LimitedProtocol(H11Protocol):
 
     def pause_writing(self) -> None:
         super().pause_writing()
+        self._is_buffer_full = True
         self._expect_progress(self.config.timeout_keep_alive + HEAD_MAX_S)
+
+    def resume_writing(self) -> None:
+        super().resume_writing()
+        self._is_buffer_full = False
 
     def send_400_response(self, msg: str) -> None:
         if self.conn.our_state is h11.IDLE:
@@ -149,7 +153,7 @@ class LimitedProtocol(H11Protocol):
 
     def _is_working(self) -> bool:
         responding = self.conn.our_state in (h11.SEND_RESPONSE, h11.SEND_BODY)
-        return responding and not self.flow.write_paused
+        return responding and not self._is_buffer_full
 
     def _expect_progress(self, within_s: float) -> None:
         unsent = self.transport.get_write_buffer_size()

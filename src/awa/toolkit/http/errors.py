@@ -7,7 +7,7 @@ reference in the response. It may contain hosts, users or statements.
 
 import math
 import secrets
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -17,7 +17,7 @@ from fastapi.exceptions import RequestValidationError
 from fastapi.responses import Response
 from psycopg.errors import InsufficientPrivilege
 from starlette.exceptions import HTTPException
-from starlette.routing import BaseRoute, Match, Route
+from starlette.routing import Match, Route
 from starlette.types import Scope
 
 from awa.core.db.errors import UNKNOWN_OUTCOME_HINT, Failure, classify
@@ -188,9 +188,7 @@ def _headers_for(status: int, details: Mapping[str, Any]) -> dict[str, str]:
 
 
 def all_routes(app: FastAPI) -> list[Route]:
-    """Return all routes that have an endpoint. Newer versions of FastAPI keep included routers."""
-    if not hasattr(routing, "iter_route_contexts"):
-        return list(_flat(app.routes))
+    """Return all routes that have an endpoint, also those of included routers."""
     routes = (context.original_route for context in routing.iter_route_contexts(app.routes))
     return [route for route in routes if isinstance(route, Route)]
 
@@ -202,13 +200,3 @@ def methods_at(app: FastAPI, scope: Scope) -> list[str]:
         if route.matches(scope)[0] is not Match.NONE:
             methods |= route.methods or set()
     return sorted(methods | {"HEAD"} if "GET" in methods else methods)
-
-
-def _flat(routes: Iterable[BaseRoute]) -> Iterator[Route]:
-    """Yield the routes in those older versions of FastAPI that have no public way to list them."""
-    for route in routes:
-        if isinstance(route, Route):
-            yield route
-        else:
-            included = getattr(route, "original_router", None)
-            yield from _flat(included.routes if included is not None else ())
