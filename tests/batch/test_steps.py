@@ -8,12 +8,17 @@ from awa.batch.continuing.continuation import submit_continuation
 from awa.batch.gates import approval
 from awa.batch.kinds import KINDS
 from awa.batch.pages.form import OPTION_FIELDS
+from awa.batch.pages.next_steps import form_fields
+from awa.batch.previewing.preview import preview
+from awa.batch.records.follow_ups import FollowUp
 from awa.batch.submitting.submit import submit
+from awa.core.query.filter import JobFilter
 from awa.core.query.searching import search
 from awa.core.query.searching.search_words import WORDS
 from awa.dead_letters import service as dead_letters
 from tests.batch.kinds.states import end
 from tests.batch.kit import WORK, add_jobs, rows, run_to_end, undone
+from tests.fixtures.pages import ORIGIN
 
 NEW = "/operations/new"
 OPTIONS = {
@@ -58,6 +63,19 @@ async def test_list_of_ids_changes_only_the_jobs_of_the_search(conn, runner, cli
     await console.submit(await console.get(NEW, **page.form("/list").fields, check="1"), NEW)
     await run_to_end(runner)
     assert [job.id for job in await client.list_jobs(state="cancelled")] == [acme]
+
+
+@pytest.mark.parametrize("op_kind", [name for name in KINDS if name != "undo"])
+async def test_plan_of_each_kind_fits_its_form(conn, console, op_kind):
+    spec = KINDS[op_kind].parse(KINDS[op_kind].example()).to_json()
+    job_filter = JobFilter(args_in={"path": "tenant", "values": ["acme"]})
+    fields = form_fields(FollowUp("", op_kind, job_filter, spec))
+    plan = (await preview(conn, op_kind, job_filter, spec))["plan_token"]
+    page = await console.get(NEW)
+    sent = {**page.form("/check").fields, **fields, "plan": plan, "typed": "0"}
+    assert (
+        await console.client.post(NEW, data=sent, headers={"Origin": ORIGIN})
+    ).status_code == 303
 
 
 async def test_each_link_and_form_of_a_preview_keeps_the_options(conn, console):
@@ -119,9 +137,9 @@ async def offered_retry(console, operation):
 async def test_retry_of_repaired_jobs_covers_all_parts(conn, runner, console):
     parts = await edit_in_two_parts(conn, runner)
     for part in parts:
-        preview = await offered_retry(console, part)
-        assert preview.says("5 jobs will be")
-    await console.submit(preview, NEW)
+        page = await offered_retry(console, part)
+        assert page.says("5 jobs will be")
+    await console.submit(page, NEW)
     await run_to_end(runner)
     await fail_five(conn)
     for part in parts:

@@ -104,7 +104,11 @@ async def submit_operation(request: Request) -> Response:
     operation = read_operation({name: form.get(name) for name in form}, datetime.now(UTC))
     if operation.filter is None or operation.spec is None:
         return await _page(request, operation, form=form, refusal=Refusal(422))
-    subject = ParsedOperation(operation.spec, operation.filter).subject
+    try:
+        spec = operation.spec.to_json()
+        subject = ParsedOperation.parse(operation.op_kind, operation.filter, spec).subject
+    except ValidationError:  # the preview repeats it beside the field
+        return await _page(request, operation, form=form, refusal=Refusal(422))
     check_may_submit(request, subject.op_kind)
 
     async def submit_with(target: Target, **options: Any) -> Operation:
