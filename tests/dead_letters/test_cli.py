@@ -50,7 +50,8 @@ def test_depth_and_list_show_the_dead_letters(
 def test_dead_letter_is_retried_by_its_id(awa: Awa, letters: Callable[[str, int], None]) -> None:
     letters("no", 1)
     (row,) = awa("--json", "dlq", "list").document["items"]
-    assert awa("--json", "job", "retry", str(row["id"])).document["state"] == "available"
+    job = awa("--json", "job", "retry", str(row["id"])).document
+    assert (job["state"], job["attempt"]) == ("available", 0)
     assert awa("--json", "dlq", "list").document["items"] == []
 
 

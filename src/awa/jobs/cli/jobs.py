@@ -11,7 +11,7 @@ from rich.padding import Padding
 from rich.syntax import Syntax
 from rich.text import Text
 
-from awa import rules, workflows
+from awa import dead_letters, rules, workflows
 from awa.core.checks import check_priority, check_queue
 from awa.core.db.reading import omitting_large
 from awa.core.engine import change as engine
@@ -367,7 +367,9 @@ async def retry(session: Session, job_id: JobId, yes: Yes = False) -> None:
     await confirm_if_copied(session, job_id, yes=yes)
     warnings: list[str] = []
     async with session.connection() as conn:
-        job = await jobs_change.retry_job(conn, job_id, warn=warnings.extend)
+        is_dead_letter = await dead_letters.is_dead_letter(conn, job_id)
+        retry_job = dead_letters.retry_one if is_dead_letter else jobs_change.retry_job
+        job = await retry_job(conn, job_id, warn=warnings.extend)
     session.out.result(
         remarks.added(job_document(job), warnings), f"Job {job_id} is {job.state} again."
     )
