@@ -55,6 +55,13 @@ def _candidates(search: Search, by: str, value: Value) -> Iterator[str]:
         yield f"{search.text} {word('match', _predicate(name, value))}"
 
 
+def as_match(path: str, values: list[str]) -> str:
+    """Return the term `match:` for the values of `arg:`, which a search can have only once."""
+    booleans = {"true": True, "false": False}
+    forms: list[Value] = [*values, *(booleans[value] for value in values if value in booleans)]
+    return word("match", " || ".join(_predicate(path, form) for form in forms))
+
+
 def _predicate(path: str, value: Value) -> str:
     """Return a JSON path that compares an argument as `in:` does: 17 also matches "17"."""
     steps = "".join(map(_path_step, path.split(".")))
