@@ -93,14 +93,14 @@ async def test_only_arguments_are_shortened(conn: Conn) -> None:
     assert "…" in args
 
 
-def test_windows_1252_is_read_and_mentioned_if_it_matters(awa: Awa) -> None:
+def test_windows_1252_is_refused_with_the_way_to_save_it(awa: Awa) -> None:
     awa("enqueue", "--kind", "ship", "--args", '{"order_id": 17, "name": "Müller"}')
     Path("orders.csv").write_bytes("name;order_id\r\nMüller;17\r\n".encode("cp1252"))
     for arg in ("order_id", "name"):
         options = ("--op-kind", "cancel", "--values-from", "orders.csv", "--arg", arg, "--json")
         ran = awa("batch-ops", "preview", *options)
-        assert ran.document["total_matched"] == 1
-        assert ("1252" in ran.document["list_read"]) == (arg == "name")
+        assert ran.code == 2
+        assert all(text in ran.out + ran.err for text in ("orders.csv", "save it as UTF-8"))
 
 
 async def test_misspelt_argument_gets_a_hint(conn: Conn) -> None:

@@ -102,7 +102,7 @@ def search_of(response: httpx.Response) -> str:
 
 async def test_an_upload_replaces_the_list_of_a_search(conn: Conn, console: Visitor) -> None:
     await add_jobs(conn, 2, args={"order_id": 17})
-    content = "\r\n".join(["name\torder_id", *(f"a\t{n}" for n in range(500))]).encode("utf-16")
+    content = "\r\n".join(["name\torder_id", *(f"a\t{n}" for n in range(500))]).encode()
     response = await upload(console, content, arg="order_id", q="kind:work in:order_id=1")
     assert "Read 500 values from column 2, `order_id`." in response.text
     assert "<mark>0</mark>" in response.text

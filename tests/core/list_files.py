@@ -12,7 +12,8 @@ from awa.core.lists.list_files import ListReader
 
 def file(content: str | bytes) -> File:
     data = content.encode() if isinstance(content, str) else content
-    return File("orders.csv", "values_from", data=data)
+    name = {b"PK": "orders.xlsx", b"\x1f\x8b": "orders.csv.gz"}.get(data[:2], "orders.csv")
+    return File(name, "values_from", data=data)
 
 
 def read(content: str | bytes, path: str | None = "order_id", **options: str) -> list[str]:

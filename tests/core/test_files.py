@@ -14,8 +14,9 @@ from hypothesis import strategies as st
 
 from awa.core.errors import ValidationError
 from awa.core.fleet import config
-from awa.core.formats import files, json_stream
+from awa.core.formats import files, json_objects
 from awa.core.json import loads_strictly
+from awa.core.lists.list_files import ListReader
 from awa.jobs.cli import job_files
 from awa.toolkit.cli.values import json_object
 from awa.toolkit.http.tokens import hash_token, tokens_from_environment
@@ -24,11 +25,8 @@ SAVED = {
     "utf-8": str.encode,
     "mark and CRLF": lambda text: text.replace("\n", "\r\n").encode("utf-8-sig"),
     "CR": lambda text: text.replace("\n", "\r").encode(),
-    "utf-16": lambda text: text.encode("utf-16"),
-    "utf-16 without a mark": lambda text: text.encode("utf-16-be"),
-    "utf-32": lambda text: text.encode("utf-32"),
-    "gzip": lambda text: gzip.compress(text.encode("utf-16")),
 }
+NOT_UTF_8 = ["cp1252", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le"]
 JOBS = [
     {"kind": "mail", "args": {"to": "Zoë 🙂"}},
     {"kind": "sms", "args": {"n": 0.1, "id": 2**70 + 1}},
@@ -40,8 +38,8 @@ CANCEL = ("batch-ops", "preview", "--op-kind", "cancel", "--filter")
 
 @pytest.fixture
 def save(tmp_path):
-    def write(content):
-        path = tmp_path / "input"
+    def write(content, name="input"):
+        path = tmp_path / name
         path.write_bytes(content if isinstance(content, bytes) else content.encode())
         path.chmod(0o600)
         return str(path)
@@ -54,15 +52,66 @@ def jobs_in(path, **defaults):
     return [{"kind": job.options["kind"], "args": json.loads(job.args_json)} for job in jobs]
 
 
+@pytest.mark.parametrize("name", ["input", "input.GZ"])
 @pytest.mark.parametrize("how", SAVED)
-def test_every_reader_takes_every_encoding(how, save, monkeypatch):
-    encode = SAVED[how]
-    assert jobs_in(save(encode(LINES))) == JOBS
-    assert json_object("@" + save(encode('{\n"tag": "é"}\n')), "--filter") == {"tag": "é"}
-    path = save(encode(f"# für Ada\nada : Operator : {TOKEN}\n"))
+def test_every_reader_takes_utf_8_however_it_was_saved(how, name, save, monkeypatch):
+    def saved(text):
+        data = SAVED[how](text)
+        return save(data if name == "input" else gzip.compress(data), name)
+
+    assert jobs_in(saved(LINES)) == JOBS
+    assert json_object("@" + saved('{\n"tag": "é"}\n'), "--filter") == {"tag": "é"}
+    path = saved(f"# für Ada\nada : Operator : {TOKEN}\n")
     assert tokens_from_environment({"AWA_API_TOKENS_FILE": path}).find(TOKEN).actor.name == "ada"
-    monkeypatch.setenv("AWA_CONTEXT", save(encode('# é\nDATABASE_URL = "postgresql:///a"\n')))
+    monkeypatch.setenv("AWA_CONTEXT", saved('# é\nDATABASE_URL = "postgresql:///a"\n'))
     assert config.read_context() == {"database_url": "postgresql:///a"}
+
+
+@pytest.mark.parametrize("encoding", NOT_UTF_8)
+def test_every_reader_refuses_other_encodings_with_the_same_error(encoding, save, monkeypatch):
+    path = save(("17\né\n" if encoding == "cp1252" else "17\n18\n").encode(encoding))
+    monkeypatch.setenv("AWA_CONTEXT", path)
+    for read in (
+        lambda: jobs_in(path),
+        lambda: json_object(f"@{path}", "--filter"),
+        lambda: tokens_from_environment({"AWA_API_TOKENS_FILE": path}),
+        lambda: ListReader(files.File(path, "values_from"), "order_id").read(),
+        config.read_context,
+    ):
+        with pytest.raises(ValidationError, match=r"input.*: it is not UTF-8 text") as refused:
+            read()
+        assert "save it as UTF-8" in refused.value.hint
+
+
+def test_only_the_name_decides_whether_a_file_is_unpacked(save):
+    with pytest.raises(ValidationError, match="not UTF-8") as refused:
+        jobs_in(save(gzip.compress(LINES.encode())))
+    assert ".gz" in refused.value.hint
+    for content in (LINES, gzip.compress(LINES.encode())[:-9]):
+        with pytest.raises(ValidationError, match="gzip data"):
+            jobs_in(save(content, "input.gz"))
+
+
+@pytest.mark.parametrize("indent", [None, 1])
+def test_values_are_exact_in_every_layout(indent, save):
+    args = {"a\0": "\0", "n": [-(2**200), 1.0, 1e22, -0.0, 5e-324], "s": '🙂\\"},{"', "e": [{}, []]}
+    file = files.File(save(json.dumps([args], indent=indent)), "file")
+    ((_, read),) = json_objects.objects_of(file, wrapper="jobs", max_chars=1000, hint="")
+    assert repr(read) == repr(args)
+
+
+@pytest.mark.parametrize("space", [" ", "\n"])
+@pytest.mark.parametrize(
+    "value",
+    [
+        *('"\\ud800"', '"\\ud800\\u0041"', '"\\udc00"', '{"a": 1, "a": 1}', "9007199254740993.0"),
+        *("1e400", "NaN", "01", "[1,]", "secret", pytest.param("1" * 5000, id="long")),
+    ],
+)
+def test_values_that_would_change_are_refused_in_every_layout(value, space, save):
+    with pytest.raises(ValidationError, match="line 2 of") as refused:
+        jobs_in(save(f'[{{"kind": "a"}},\n{{"kind": "a",{space}"args": {{"a": {value}}}}}]'))
+    assert "secret" not in refused.value.message
 
 
 @pytest.mark.parametrize(
@@ -74,6 +123,10 @@ def test_every_reader_takes_every_encoding(how, save, monkeypatch):
         "".join(json.dumps(job, indent=2) for job in JOBS),
         "".join(json.dumps([job]) + "\n" for job in JOBS),
         LINES.replace("\n", ",\n\n"),
+        ",".join(json.dumps(job, indent=2) for job in JOBS) + "\x1a",
+        "[" + "".join(json.dumps(job, indent=2) + "," for job in JOBS) + "]",
+        f"[{json.dumps(JOBS[0], indent=2)}\n,{json.dumps(JOBS[1])},\n]",
+        ",".join(json.dumps({"Jobs": [job]}) for job in JOBS),
         LINES.replace("\n", "\n\ufeff"),
         LINES.replace("kind", "Kind").replace("args", "ARGS"),
     ],
@@ -90,11 +143,10 @@ def test_every_layout_gives_the_same_jobs(text, save):
 def test_objects_may_be_cut_anywhere_by_the_end_of_a_block(objects, indent, how):
     data = SAVED[how](json.dumps(objects, indent=indent))
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(files, "BLOCK_BYTES", 3)
-        patch.setattr(json_stream, "BLOCK_BYTES", 4)
+        patch.setattr(files, "PART_MAX_CHARS", 3)
         patch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(data)))
-        found = json_stream.objects_of(
-            files.File("-", "file"), wrapper="a", max_chars=10**6, hint=""
+        found = json_objects.objects_of(
+            files.File("-", "file"), wrapper="jobs", max_chars=10**6, hint=""
         )
         assert [value for _, value in found] == objects
 
@@ -102,10 +154,11 @@ def test_objects_may_be_cut_anywhere_by_the_end_of_a_block(objects, indent, how)
 @pytest.mark.parametrize(
     ("content", "says"),
     [
-        (LINES.encode() + '{"kind": "é"}'.encode("cp1252"), "line 3 .* not UTF-8"),
-        (LINES.encode() + LINES.encode("utf-16-le"), "line [34] "),
-        (gzip.compress(LINES.encode())[:-9], "gzip"),
-        (b"PK\x03\x04....", "spreadsheet"),
+        (LINES.encode() + '{"kind": "é"}'.encode("cp1252"), "not UTF-8"),
+        (LINES.encode() + '{"kind": "a"}'.encode("utf-16-le"), "not UTF-8"),
+        (b"PK\x03\x04\x14\x00", "not UTF-8"),
+        ('{"kind":\n"a"}1', "follows"),
+        ('{"kind":\n"a"}"\n' + LINES, "follows"),
         (json.dumps(JOBS)[:-1], "ends before"),
         (json.dumps({"jobs": JOBS, "queue": "a"}), "only key"),
         (LINES + '{"kind": "a",\n"args": {', "line 3 .* ends inside"),
@@ -161,8 +214,8 @@ def test_input_past_the_limit_is_refused(save, monkeypatch):
     with pytest.raises(ValidationError, match="limit of 1,000,000"):
         jobs_in(save('{"kind": "a", "args": {"a": "' + "x" * 2_000_000))
     with pytest.raises(ValidationError, match="limit of"):
-        json_object("@" + save(gzip.compress(b" " * 9_000_000)), "--filter")
-    with pytest.raises(ValidationError, match="NUL"):
+        json_object("@" + save(gzip.compress(b" " * 9_000_000), "input.gz"), "--filter")
+    with pytest.raises(ValidationError, match="not UTF-8"):
         jobs_in("/dev/zero")
 
 
@@ -187,7 +240,7 @@ def test_second_filter_does_not_replace_the_first(bare):
 
 def test_pipe_and_file_are_both_enqueued_and_repeated(save, awa, rows, monkeypatch):
     monkeypatch.setattr(job_files, "IN_MEMORY_MAX_BYTES", 10)
-    monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(SAVED["gzip"](LINES))))
+    monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(LINES.encode("utf-8-sig"))))
     assert awa("enqueue", "--file", "-", "--file", save(LINES), "--repeat", "2").code == 0
     assert (
         rows("SELECT args::jsonb FROM awa.jobs ORDER BY id") == [(job["args"],) for job in JOBS] * 4
@@ -236,9 +289,12 @@ def test_ascii_locale_changes_nothing(database_url, rows, tmp_path):
 
 async def test_api_reads_a_saved_file_without_changing_numbers(api):
     body = json.dumps(JOBS[0], ensure_ascii=False)
-    for encoding in ("utf-8-sig", "utf-16"):
-        job = (await api.post("/api/jobs", content=body.encode(encoding))).json()
-        assert job["args"] == JOBS[0]["args"]
+    job = (await api.post("/api/jobs", content=body.encode("utf-8-sig"))).json()
+    assert job["args"] == JOBS[0]["args"]
+    for encoding in NOT_UTF_8:
+        text = '{"kind": "é"}' if encoding == "cp1252" else '{"kind": "a"}'
+        refused = await api.post("/api/jobs", content=text.encode(encoding))
+        assert (refused.is_client_error, "as UTF-8" in refused.text) == (True, True)
     long = await api.post("/api/jobs", json=JOBS[1])
     assert long.json()["args"] == JOBS[1]["args"]
 

@@ -47,7 +47,7 @@ ORDERS = ["17", "007", "A-9"]
             '{"args": {"order_id": "A-9"}}'
         ),
         '[{"id": 1, "orderId": 17}, {"id": 2, "orderId": "007"}, {"orderId": "A-9"}]',
-        "order_id\tn\r\n17\t1\r\n007\t2\r\nA-9\t3\r\n".encode("utf-16"),
+        "order_id\tn\r\n17\t1\r\n007\t2\r\nA-9\t3\r\n".encode("utf-8-sig"),
         gzip.compress(b"17\n007\nA-9\n"),
     ],
 )

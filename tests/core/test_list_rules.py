@@ -50,7 +50,7 @@ def saved(rows: list[list[str]], random: Random) -> bytes:
         quoting=random.choice([csv.QUOTE_MINIMAL, csv.QUOTE_ALL]),
         lineterminator=random.choice(["\n", "\r\n"]),
     ).writerows(rows)
-    return text.getvalue().encode(random.choice(["utf-8", "utf-8-sig", "utf-16"]))
+    return text.getvalue().encode(random.choice(["utf-8", "utf-8-sig"]))
 
 
 def test_the_right_values_are_selected_or_the_file_is_refused() -> None:

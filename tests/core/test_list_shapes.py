@@ -193,8 +193,8 @@ def test_only_the_chosen_column_of_a_spreadsheet_is_judged() -> None:
     book.active["B2"].font = Font(strike=True)
     book.save(saved)
     assert read(saved.getvalue()) == ["11", "12"]
-    assert "line 2 of orders.csv: it is struck through" in refusal(saved.getvalue(), "price")
-    assert "line 2 of orders.csv: it has a formula without" in refusal(saved.getvalue(), "tax")
+    assert "line 2 of orders.xlsx: it is struck through" in refusal(saved.getvalue(), "price")
+    assert "line 2 of orders.xlsx: it has a formula without" in refusal(saved.getvalue(), "tax")
 
 
 def test_a_formula_gives_its_stored_result() -> None:

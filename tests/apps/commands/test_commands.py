@@ -37,7 +37,7 @@ def test_enqueue_inserts_a_file_several_times(
     awa: Awa, rows: Rows, tmp_path: Path, packed: bool
 ) -> None:
     lines = b'{"kind": "a", "tags": ["x"], "args": {"n": 1}}\n\n{"kind": "b", "queue": "q", "priority": 1}\n'
-    path = tmp_path / "jobs"
+    path = tmp_path / ("jobs.gz" if packed else "jobs")
     path.write_bytes(gzip.compress(lines) if packed else lines)
     ran = awa("--json", "enqueue", "--file", str(path), "--repeat", "3", "--priority", "4")
     assert ran.document["enqueued"] == 6

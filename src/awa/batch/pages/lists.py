@@ -16,11 +16,12 @@ from awa.batch.previewing.preview import preview
 from awa.batch.records.parts import refuse_old_ids
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.formats.files import File
+from awa.core.lists.cells import UPLOAD_LIMITS
 from awa.core.lists.list_files import ListReader
 from awa.core.lists.list_reading import Reading
 from awa.core.query.filter import JobFilter
 from awa.core.query.redaction.masking import Mask
-from awa.core.query.searching import search, search_text
+from awa.core.query.searching import narrowing, search, search_text
 from awa.core.query.searching.search import Chip
 from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render
@@ -82,13 +83,17 @@ def _replaced(operation: OperationForm, path: str | None) -> list[Chip]:
     """Return the terms with a list of the same field. Raises ValidationError for two arguments."""
     replaced = []
     for chip in operation.search.chips if operation.search else ():
-        other = _compared(search.parse(chip.text, now=datetime.now(UTC)).filter)
+        term = search.parse(chip.text, now=datetime.now(UTC)).filter
+        other = _compared(term)
         if other == path:
             replaced.append(chip)
         elif other and path:
+            hint = f"tag the jobs of {chip.text} first, and search for that tag"
+            if values := term.args_in.listed:  # a stored list has none
+                hint = f"replace {chip.text} with {narrowing.as_match(other, values)}"
             raise ValidationError(
                 f"a search can have a list for only one argument, and this one has it for {other}",
-                hint='remove that term, or write it in the form args:{"customer":"acme"}',
+                hint=hint,
             )
     return replaced
 
@@ -103,7 +108,8 @@ def _read(form: Form, searched: JobFilter | None) -> tuple[JobFilter, Reading]:
     if path is not None:
         path = JobFilter.parse({"args_in": {"path": path, "values": []}}).args_in["path"]
     choices.append(searched.near_matches if searched else None)
-    listed = ListReader(_UploadedFile("", "file", name=name, data=data), path, *choices).read()
+    file = _UploadedFile(name, "file", name=name, data=data)
+    listed = ListReader(file, path, *choices, limits=UPLOAD_LIMITS).read()
     return JobFilter.parse(listed.filter(path)), listed
 
 

@@ -1,7 +1,7 @@
 """The rows and cells of a list, whatever file they came from."""
 
 import re
-from typing import Final, Self
+from typing import Final, NamedTuple, Self
 
 from awa.core.formats.files import letters
 from awa.core.query.listed import key_of
@@ -10,6 +10,7 @@ Row = tuple[int, list[str]]
 """The number of a line, and its cells."""
 
 ROW_MAX_CELLS: Final = 200_000
+NAME_MAX_CHARS: Final = 1_000
 NO_VALUE: Final = frozenset({"", "NULL", "null", "#N/A", r"\N", "(null)", "[NULL]", "<NA>", "NaN"})
 """What programs print for an empty cell."""
 ELLIPSES: Final = frozenset({"..", "...", "…"})
@@ -20,6 +21,23 @@ _BLANKS: Final = "".join(filter(str.isspace, map(chr, range(0x3001)))) + "".join
     map(chr, [*range(0x200B, 0x2010), *range(0x202A, 0x202F), *range(0x2060, 0x206A), 0xFEFF])
 )
 _DIGIT: Final = re.compile(r"\d")
+
+
+class Limits(NamedTuple):
+    """The limits on an unpacked list. Its items take far more memory than its text."""
+
+    text_chars: int
+    row_chars: int
+    lines: int
+    json_items: int
+    workbook_bytes: int
+
+
+_MI: Final = 1024 * 1024
+FILE_LIMITS: Final = Limits(256 * _MI, 256 * _MI, 256 * _MI, 256 * _MI, 128 * _MI)
+UPLOAD_LIMITS: Final = Limits(32 * _MI, 4 * _MI, _MI, 2 * _MI, 32 * _MI)
+"""A server shares its memory with other requests, and often with an application."""
+TOO_LARGE_HINT: Final = "keep only the column that you need, or use the command line"
 
 
 class UnusableCell(str):
@@ -54,7 +72,7 @@ def width(row: list[str]) -> int:
 
 def name_of(text: str) -> str:
     """Normalize a column name, so that its different spellings are equal."""
-    return letters(trimmed(text).strip("*`'").replace(".", " "))
+    return letters(trimmed(text)[:NAME_MAX_CHARS].strip("*`'").replace(".", " "))
 
 
 def number_of(text: str) -> int:

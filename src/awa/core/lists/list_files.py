@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import chain, islice
 from typing import Final
 
@@ -16,8 +16,6 @@ from awa.core.lists.list_reading import Reading
 from awa.core.lists.printouts import HEAD_ROWS, NO_SEPARATOR
 from awa.core.lists.table_body import Body
 from awa.core.query import listed
-
-FILE_MAX_CHARS: Final = 256 * 1024 * 1024
 
 _NUMBERS: Final = re.compile(r"(?!\d{1,3}( \d{3})+$)\d++(?:,? \d++)++")  # but not 17 000
 _VALUE: Final = re.compile(r"[\d@]")
@@ -37,6 +35,7 @@ class ListReader:
     sheet: str | None = None
     totals: str | None = None
     near_matches: str | None = None
+    limits: cells.Limits = field(default=cells.FILE_LIMITS, kw_only=True)
 
     def read(self) -> Reading:
         """Return the values, and how they were found. Raises ValidationError."""
@@ -50,23 +49,23 @@ class ListReader:
                 raise self.file.error(f"it has more than {len(reading.values):,} values; split it")
         if not reading.values:
             raise self.file.error("it has no values")
-        reading.remarks += self.file.encoding_remarks(reading.values)
         return reading
 
     def _cells(self, reading: Reading) -> Cells:
         """Recognise the format, the most distinctive first, and return the cells with values."""
-        if (data := self.file.zip_data(FILE_MAX_CHARS)) is not None:
-            return self._of_table(reading, self._sheet(reading, data))
-        text = printouts.without_markup(self.file.table_text(FILE_MAX_CHARS).rstrip("\x1a"))
+        if self.file.is_named(*workbooks.SUFFIXES):
+            return self._of_table(reading, self._sheet(reading))
+        text = printouts.without_markup(self._text())
         if (parsed := self._bracketed(text)) is not None:
             return self._of_brackets(reading, parsed)
+        printouts.check_lines(self.file, text, self.limits.row_chars)
         # Excel reads the separator from a first line such as "sep=;".
         if declared := re.match(r'(?i)"?sep=([^"\n])"?(?=\n)', text):
-            rows = printouts.split(self.file, text[declared.end() :], declared[1])
+            rows = self._split(text[declared.end() :], declared[1])
             return self._of_table(reading, rows)
         if self.column == "line":
             reading.whole_lines = True
-            return self._of_table(reading, printouts.split(self.file, text, NO_SEPARATOR))
+            return self._of_table(reading, self._split(text, NO_SEPARATOR))
         if self.column is None and _NUMBERS.fullmatch(text.strip()):
             return ((1, number[0]) for number in re.finditer(r"\d+", text))
         if (aligned := printouts.aligned(text)) is not None:
@@ -75,14 +74,27 @@ class ListReader:
         separators = [NO_SEPARATOR, *filter(text.__contains__, printouts.SEPARATORS)]
         separators += (rare for rare in printouts.RARE_SEPARATORS if self._divides(text, rare))
         separator = max(separators, key=lambda candidate: self._rank(text, candidate))
-        return self._of_table(reading, printouts.split(self.file, text, separator))
+        return self._of_table(reading, self._split(text, separator))
+
+    def _text(self) -> str:
+        text = self.file.text(self.limits.text_chars).rstrip("\x1a")
+        if text.startswith("{\\rtf"):
+            raise self.file.error("it is rich text (RTF)", hint="save it as plain text")
+        if text.count("\n") > self.limits.lines:
+            problem = f"it has more than {self.limits.lines:,} lines"
+            raise self.file.error(problem, hint=cells.TOO_LARGE_HINT)
+        return text
+
+    def _split(self, text: str, separator: str, *, strict: bool = True) -> Iterator[Row]:
+        return printouts.split(self.file, text, separator, self.limits.row_chars, strict=strict)
 
     def _bracketed(self, text: str) -> records.Items | None:
         """Return the documents of a text that is JSON, or has brackets around all its values."""
         if not records.START.match(text):
             return None if self.column == "line" else literals.read(self.file, text)
+        records.check_size(self.file, text, self.limits.json_items)
         try:
-            return records.documents(self.file, text)
+            return records.documents(self.file, text, self.limits.lines)
         except ValidationError:
             if (parsed := literals.read(self.file, text)) is None:
                 raise
@@ -115,8 +127,8 @@ class ListReader:
             row = item if isinstance(item, list) else [item]
             yield number, [records.text_of(self.file, line, cell) for cell in row]
 
-    def _sheet(self, reading: Reading, data: bytes) -> Iterator[Row]:
-        sheets = workbooks.sheets(self.file, data)
+    def _sheet(self, reading: Reading) -> Iterator[Row]:
+        sheets = workbooks.sheets(self.file, self.limits.workbook_bytes)
         heads = {name: _head(rows()) for name, rows in sheets.items() if self.sheet in (None, name)}
         used = [name for name, head in heads.items() if head]
         if len(names := [name for name in used if self._headers(heads[name])] or used) != 1:
@@ -127,7 +139,7 @@ class ListReader:
 
     def _rank(self, text: str, separator: str) -> tuple[int, ...]:
         """Prefer the separator that sets the column's name apart, or else splits most lines."""
-        head = _head(printouts.split(self.file, text, separator, strict=False))
+        head = _head(self._split(text, separator, strict=False))
         splits = (0, sum(len(row) > 1 for _, row in head), separator != NO_SEPARATOR)
         return max(((width(row), len(row)) for (_, row), _ in self._headers(head)), default=splits)
 
@@ -136,7 +148,7 @@ class ListReader:
         first = text.lstrip()[:4096].partition("\n")[0]
         if has_digit(first) or width(names := first.split(separator)) < 2 or not self._named(names):
             return False
-        head = _head(printouts.split(self.file, text, separator, strict=False))
+        head = _head(self._split(text, separator, strict=False))
         is_even = len({len(row) for _, row in head}) == 1
         return len(head) > 1 and is_even and len(self._headers(head)) == 1
 
@@ -224,7 +236,8 @@ class ListReader:
 
     def _of_args(self, column: Cells, path: str) -> Cells:
         for line, cell in column:
-            for _, args in records.documents(self.file, cell, line) or [(line, None)]:
+            documents = records.documents(self.file, cell, self.limits.lines, line)
+            for _, args in documents or [(line, None)]:
                 yield line, records.text_of(self.file, line, records.value_at(args, path))
 
     def _body(self, reading: Reading, rows: Iterator[Row], at: int) -> Iterator[Row]:

@@ -32,7 +32,6 @@ class Reading:
     sheet: str = ""
     key: str = ""
     """The key of the values in JSON objects."""
-    remarks: list[str] = field(default_factory=list)
     _skipped: Counter[str] = field(default_factory=Counter)
     _first_skipped: dict[str, list[int]] = field(default_factory=dict)
 
@@ -82,7 +81,7 @@ class Reading:
         """Such as "Read 3,000 values from column 2, `customer_id`; skipped the title in line 1"."""
         parts = [f"Read {quantity(len(self.values), self.noun)}{self._source()}"]
         parts += [f"skipped {category} in {self._lines(category)}" for category in self._skipped]
-        return " ".join([f"{'; '.join(parts)}.", *self._about_first_line(), *self.remarks])
+        return " ".join([f"{'; '.join(parts)}.", *self._about_first_line()])
 
     def _source(self) -> str:
         sheet = f" of the sheet {_quoted(self.sheet)}" if self.sheet else ""

@@ -93,7 +93,9 @@ class _Parser:
         return groups
 
     def _counted(self, text: str) -> Iterator[re.Match[str]]:
-        for count, token in enumerate(_TOKEN.finditer(text)):
+        count = 0
+        for token in _TOKEN.finditer(text):
+            count += len((token["plain"] or "").split(maxsplit=TEXT_MAX_TOKENS)) or 1
             if count > TEXT_MAX_TOKENS:
                 raise self._file.error("it has too many items in brackets", hint="save it as CSV")
             if token["next"] == "\n":

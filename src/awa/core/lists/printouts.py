@@ -6,8 +6,9 @@ from collections.abc import Iterator
 from itertools import islice, pairwise
 from typing import Final
 
+from awa.core.errors import ValidationError
 from awa.core.formats.files import File
-from awa.core.lists.cells import ROW_MAX_CELLS, Row
+from awa.core.lists.cells import ROW_MAX_CELLS, TOO_LARGE_HINT, Row
 
 NO_SEPARATOR: Final = "\0"
 SPACES: Final = "  "
@@ -29,13 +30,19 @@ _FENCE: Final = re.compile(
 _BULLETS: Final = re.compile(r"\s*(?:[-*•] +\S.*+\s*){2,}+")
 _RECORD: Final = re.compile(r"-\[ RECORD \d+ \][-+]*|\*{3,} \d+\. row \*{3,}")
 _FIELD: Final = re.compile(r"([^|:]+)[|:](.*)")
-_RULER: Final = re.compile(r" *-{2,}(?: +-+)+ *")
+_RULER: Final = re.compile(r" *-{2,}(?: +-+)++ *")
 
 
 def without_markup(text: str) -> str:
     """Return a text without the code fences of Markdown and chats, and a list without bullets."""
     text = _FENCE.sub("", text) if "```" in text else text
     return re.sub(r"(?m)^ *[-*•] +", "", text) if _BULLETS.fullmatch(text) else text
+
+
+def check_lines(file: File, text: str, max_chars: int) -> None:
+    """Raise ValidationError if a line is too long to be split into cells."""
+    if len(text) > max_chars and re.search(rf"(?m)^.{{{max_chars}}}.", text):
+        raise _too_long(file, max_chars)
 
 
 def aligned(text: str) -> Iterator[Row] | None:
@@ -51,7 +58,7 @@ def aligned(text: str) -> Iterator[Row] | None:
     return None
 
 
-def split(file: File, text: str, separator: str, *, strict: bool = True) -> Iterator[Row]:
+def split(file: File, text: str, separator: str, max_chars: int, *, strict: bool) -> Iterator[Row]:
     """Yield the rows of a text. Unless `strict`, a row that can't be read ends them."""
     lines = (line[0] for line in re.finditer(".+\n?|\n", text))
     if separator == SPACES:
@@ -59,8 +66,18 @@ def split(file: File, text: str, separator: str, *, strict: bool = True) -> Iter
         separator = "\t"
     csv.field_size_limit(max(csv.field_size_limit(), CELL_MAX_CHARS))
     quote = None if separator in "|│" and '|"' not in text[:4096] else '"'  # psql has none
+    chars = 0  # of the row so far, whose quoted cells can span lines
+
+    def measured(line: str) -> str:
+        nonlocal chars
+        if (chars := chars + len(line)) > max_chars + 1:
+            raise _TooLong
+        if len(line) > LINE_MAX_SEPARATORS and line.count(separator) > LINE_MAX_SEPARATORS:
+            raise _TooWide
+        return line
+
     rows = csv.reader(
-        _bounded(lines, separator),
+        map(measured, lines),
         delimiter=separator,
         quotechar=quote,
         skipinitialspace=True,
@@ -70,7 +87,11 @@ def split(file: File, text: str, separator: str, *, strict: bool = True) -> Iter
         for row in rows:
             if len(row) > ROW_MAX_CELLS:
                 raise _TooWide
+            chars = 0
             yield rows.line_num, row
+    except _TooLong:
+        if strict:
+            raise _too_long(file, max_chars) from None
     except _TooWide:
         if strict:
             raise file.error(f"a row has more than {ROW_MAX_CELLS:,} cells") from None
@@ -93,11 +114,12 @@ class _TooWide(Exception):
     """A row would take too much memory."""
 
 
-def _bounded(lines: Iterator[str], separator: str) -> Iterator[str]:
-    for line in lines:
-        if len(line) > LINE_MAX_SEPARATORS and line.count(separator) > LINE_MAX_SEPARATORS:
-            raise _TooWide
-        yield line
+class _TooLong(Exception):
+    """A row has too many characters."""
+
+
+def _too_long(file: File, max_chars: int) -> ValidationError:
+    return file.error(f"a row has more than {max_chars:,} characters", hint=TOO_LARGE_HINT)
 
 
 def _lines(text: str) -> Iterator[tuple[int, str]]:

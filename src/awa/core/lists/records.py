@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from awa.core.formats.files import File
+from awa.core.lists.cells import TOO_LARGE_HINT
 from awa.core.query.listed import key_of_json
 
 START: Final = re.compile(r'\s*(\[\s*([-\d"{\[\]]|true|false|null)|\{\s*")')
@@ -16,7 +17,13 @@ Items = list[tuple[int, Any]]
 """Values, each with the line in which its document begins."""
 
 
-def documents(file: File, text: str, line: int = 1) -> Items:
+def check_size(file: File, text: str, max_items: int) -> None:
+    """Raise ValidationError if JSON may have too many items. A list or an object counts twice."""
+    if text.count(",") + 2 * (text.count("[") + text.count("{")) > max_items:
+        raise file.error(f"it has more than {max_items:,} items", hint=TOO_LARGE_HINT)
+
+
+def documents(file: File, text: str, max_count: int, line: int = 1) -> Items:
     """Return the JSON documents of a text. Numbers become strings. Raises ValidationError."""
     parsed = Items()
     start = 0
@@ -29,6 +36,8 @@ def documents(file: File, text: str, line: int = 1) -> Items:
         except (json.JSONDecodeError, RecursionError):
             raise file.error("it is not valid JSON", line=line) from None
         parsed.append((line, value))
+        if len(parsed) > max_count:
+            raise file.error(f"it has more than {max_count:,} items", hint=TOO_LARGE_HINT)
     return parsed
 
 

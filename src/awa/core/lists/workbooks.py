@@ -17,10 +17,11 @@ from awa.core.formats.files import File
 from awa.core.lists.cells import Row, UnusableCell
 from awa.core.query.listed import key_of
 
-UNPACKED_MAX_BYTES: Final = 128 * 1024 * 1024
+SUFFIXES: Final = (".xlsx", ".xlsm", ".xltx", ".xltm")
 SHEET_MAX_CELLS: Final = 10_000_000
 # The library holds a whole row in memory, and every part of the file that has no rows.
 ROW_MAX_TAGS: Final = 500_000
+TAG_MIN_BYTES: Final = 10  # on average, in a workbook of the largest size
 BLOCK_BYTES: Final = 256 * 1024
 EXACT_MAX: Final = 10**15  # a spreadsheet keeps 15 digits
 
@@ -39,12 +40,13 @@ _NO_RESULT: Final = (
 class _Archive(ZipFile):
     """A spreadsheet whose parts are measured before the library parses them."""
 
-    def __init__(self, file: File, data: bytes) -> None:
+    def __init__(self, file: File, data: bytes, max_bytes: int) -> None:
         super().__init__(io.BytesIO(data))
         self._file = file
         self._measured = set[str]()
-        if sum(part.file_size for part in self.infolist()) > UNPACKED_MAX_BYTES:
-            limit = f"{UNPACKED_MAX_BYTES // 2**20} MiB"
+        self._tags_left = max_bytes // TAG_MIN_BYTES
+        if sum(part.file_size for part in self.infolist()) > max_bytes:
+            limit = f"{max_bytes // 2**20} MiB"
             raise file.error(f"it is larger than {limit} when unpacked", hint="save it as CSV")
 
     def open(self, name: Any, *args: Any, **options: Any) -> IO[bytes]:
@@ -55,26 +57,37 @@ class _Archive(ZipFile):
             self._measured.add(name)
         return super().open(name, *args, **options)
 
+    def read(self, name: Any, pwd: bytes | None = None) -> bytes:
+        """Return a part that the library parses whole. Raises ValidationError if it's too large."""
+        if (xml := super().read(name, pwd)).count(b"<") > ROW_MAX_TAGS:
+            raise self._too_large()
+        return xml
+
+    def _too_large(self) -> ValidationError:
+        problem = "a row, a sheet or the list of its formats is too large"
+        return self._file.error(problem, hint="save it as CSV")
+
     def _measure(self, part: IO[bytes]) -> None:
         cells = tags = 0
         for block in iter(partial(part.read, BLOCK_BYTES), b""):
             cells += sum(map(block.count, (b"<c ", b"<c>", b"<c/", b"<row", b"<si")))
             tags = 0 if _ROW_OR_STRING.search(block) else tags + block.count(b"<")
-            if tags > ROW_MAX_TAGS:
-                problem = "a row, or the list of its formats, is too large"
-                raise self._file.error(problem, hint="save it as CSV")
+            self._tags_left -= block.count(b"<") - block.count(b"</")
+            if tags > ROW_MAX_TAGS or self._tags_left < 0:
+                raise self._too_large()
             _check_size(self._file, cells)
 
 
-def sheets(file: File, data: bytes) -> dict[str, Callable[[], Iterator[Row]]]:
+def sheets(file: File, max_bytes: int) -> dict[str, Callable[[], Iterator[Row]]]:
     """Return a function for the rows of each visible sheet. Both raise ValidationError."""
     try:
         import_module("openpyxl")
     except ModuleNotFoundError:
         hint = f"save it as CSV, or {install_hint('xlsx')}"
         raise file.error("reading a spreadsheet needs the extra xlsx", hint=hint) from None
+    data = file.data(max_bytes)
     with _as_errors_of(file):
-        archive = _Archive(file, data)
+        archive = _Archive(file, data, max_bytes)
         book = _book(data, archive, has_results=True)
         visible = [sheet for sheet in book.worksheets if sheet.sheet_state == "visible"]
     return {sheet.title: partial(_rows, file, data, archive, sheet) for sheet in visible}
@@ -93,7 +106,8 @@ def _book(data: bytes, archive: ZipFile, *, has_results: bool) -> Any:
 
 def _rows(file: File, data: bytes, archive: ZipFile, sheet: Any) -> Iterator[Row]:
     with _as_errors_of(file):
-        xml = archive.read(sheet._worksheet_path)
+        with archive.open(sheet._worksheet_path) as part:
+            xml = part.read()
         if _HIDDEN_ROW.search(xml):
             problem = f"the hidden rows of the sheet {sheet.title!r} may not belong in the list"
             raise file.error(problem, hint="show all rows, or copy the visible ones to a new file")
@@ -155,5 +169,7 @@ def _as_errors_of(file: File) -> Iterator[None]:
     except ValidationError:
         raise
     except Exception as error:  # openpyxl has no base class for the errors of a damaged file
-        problem = f"it is a zip archive, but not a valid .xlsx spreadsheet ({type(error).__name__})"
-        raise file.error(problem, hint="save it as .xlsx or CSV") from error
+        problem = f"it is not a valid .xlsx spreadsheet ({type(error).__name__})"
+        raise file.error(
+            problem, hint="save it as .xlsx again, or name it .csv if it is text"
+        ) from error

@@ -91,7 +91,7 @@ _Files = Annotated[
     typer.Option(
         metavar="PATH",
         help="A file with one JSON job per line, an array of jobs, or the JSON of job export, "
-        "list or show; plain or gzipped. - reads standard input. Repeatable.",
+        "list or show; plain, or named .gz. - reads standard input. Repeatable.",
     ),
 ]
 _NoTaskOptions = Annotated[

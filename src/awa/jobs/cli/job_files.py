@@ -12,7 +12,7 @@ from awa.core.engine.inserting.enqueue import CHUNK_BYTES
 from awa.core.engine.inserting.published import JobByName
 from awa.core.errors import AwaError, ValidationError
 from awa.core.formats.files import File, with_known_names
-from awa.core.formats.json_stream import objects_of
+from awa.core.formats.json_objects import objects_of
 from awa.core.json import to_json, with_long_integers
 from awa.core.options import JOB_OPTIONS, UNIQUE_OPTIONS, JobOptions, check_options
 from awa.core.tasks.prepare import prepare_unchecked

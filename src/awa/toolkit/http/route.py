@@ -18,7 +18,6 @@ from starlette.exceptions import HTTPException
 
 from awa.core.checks import JOB_ID_MAX, PAGE_MAX_ROWS
 from awa.core.errors import FieldProblem, NotFound, ValidationError, invalid_fields
-from awa.core.formats import files
 from awa.core.json import LossyJsonError, loads_strictly
 from awa.core.pydantic_errors import PROBLEMS_MAX_COUNT, field_problems, unknown_field
 from awa.core.query.redaction.marks import refuse_marks
@@ -117,10 +116,12 @@ class _BoundedRequest(Request):
 
 def _parse(body: bytes, model: type[BaseModel] | None, is_foreign: bool) -> Any:
     try:
-        value = loads_strictly(text := files.decode(body))
+        value = loads_strictly(text := body.decode("utf-8-sig"))
     except LossyJsonError as problem:
         raise _refused("body", f"has a {problem}") from None
     except ValueError as problem:
+        if isinstance(problem, UnicodeDecodeError) or b"\0" in body:  # as in UTF-16
+            raise _refused("body", "is not UTF-8 text; save or send it as UTF-8") from None
         raise _refused("body", f"is not JSON: {problem}") from None
     if model is None and value not in ({}, None):
         raise _refused("body", "is not supported by this endpoint")
