@@ -1,12 +1,12 @@
 """Read times and durations as people type them, for every interface.
 
-`datetime.fromisoformat` alone isn't enough. It takes any character after the date for the "T", and
-reads `03.30` as 3 o'clock and 0.3 seconds.
+Patterns check the form before `datetime.fromisoformat` parses it, because it takes any character
+after the date for the "T", and reads `03.30` as 3 o'clock and 0.3 seconds.
 """
 
 import re
 from contextlib import suppress
-from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
+from datetime import UTC, date, datetime, timedelta, tzinfo
 from typing import Final
 
 from awa.core.units.formatting import UNIT_S, offset_of
@@ -21,6 +21,7 @@ _CLOCK: Final = r"(?P<clock>\d?\d:\d\d(?::\d\d(?:[.,]\d+)?)?|\d{6}(?:[.,]\d+)?|\
 _ZONE: Final = r"\s*(?P<zone>Z|UTC|GMT|[+-]\d\d(?::?[0-5]\d){0,2})?"
 _TIME: Final = re.compile(rf"{_DATE}(?:(?:[T_/,@]|,?\s+){_CLOCK})?{_ZONE}", re.ASCII)
 _TIME_OF_DAY: Final = re.compile(_CLOCK + _ZONE, re.ASCII)
+_ANY_DAY: Final = "2000-01-01"
 _DAYS: Final = {"YESTERDAY": -1, "TODAY": 0, "TOMORROW": 1}
 _DAY_AND_TIME: Final = re.compile(
     rf"(?:(?P<day>{'|'.join(_DAYS)}|\d{{4}}-\d\d-\d\d)(?: (?:AT )?|$))?"
@@ -67,7 +68,7 @@ def read_time(value: object, *, dates: bool = False) -> datetime:
     if match is None:
         raise InvalidTime(f"{shown} is not a date and time", *_corrected(text))
     try:
-        moment = _moment(match)
+        moment = _parsed(*match.groups())
     except ValueError as error:
         raise InvalidTime(f"{shown} is not a date and time: {error}") from None
     if moment.tzinfo is not None:
@@ -85,7 +86,7 @@ def time_of_day(text: str, now: datetime, *, past: bool) -> datetime | None:
         return None
     match = _TIME_OF_DAY.fullmatch(_plain(text))
     try:
-        clock = _clock(match["clock"], match["zone"]) if match else None
+        clock = _parsed(_ANY_DAY, *match.groups()).timetz() if match else None
     except ValueError:
         clock = None
     if clock is None:
@@ -112,7 +113,7 @@ def typed_time(value: object, now: datetime, zone: tzinfo | None, *, past: bool)
     if not (match and (match["day"] or match["clock"])):
         return read_time(value)
     try:
-        clock = _clock(match["clock"] or "00", match["zone"])
+        clock = _parsed(_ANY_DAY, match["clock"], match["zone"]).timetz()
         today = now.astimezone(clock.tzinfo or zone).date()
         if match["day"] in _DAYS:
             days = [today + timedelta(_DAYS[match["day"]])]
@@ -132,20 +133,14 @@ def _plain(text: str) -> str:
     return " ".join(text.split()).upper().replace("\N{MINUS SIGN}", "-")
 
 
-def _moment(match: re.Match[str]) -> datetime:
-    clock = _clock(match["clock"] or "00", match["zone"])
-    return datetime.combine(date.fromisoformat(match["date"]), clock)
-
-
-def _clock(clock: str, zone: str | None) -> time:
-    naive = time.fromisoformat(f"0{clock}" if clock[1] == ":" else clock)
-    if clock.startswith("24"):  # Python 3.14 reads it as the start of the same day
+def _parsed(day: str, clock: str | None, zone: str | None) -> datetime:
+    """Parse the parts of a time that matches `_TIME`. Raises ValueError."""
+    clock = clock or "00"
+    if clock.startswith("24"):  # Python 3.14 reads it as the start of the next day
         raise ValueError("hour must be in 0..23")
-    if zone is None or zone.isalpha():
-        return naive.replace(tzinfo=UTC if zone else None)
-    size = time.fromisoformat(zone[1:].replace(":", ""))
-    offset = timedelta(hours=size.hour, minutes=size.minute, seconds=size.second)
-    return naive.replace(tzinfo=timezone(-offset if zone[0] == "-" else offset))
+    clock = f"0{clock}" if clock[1] == ":" else clock
+    offset = "Z" if zone and zone.isalpha() else (zone or "").replace(":", "")
+    return datetime.fromisoformat(f"{day}T{clock}{offset}")
 
 
 def _no_offset(shown: str, moment: datetime) -> InvalidTime:
@@ -164,7 +159,7 @@ def _corrected(text: str) -> list[str]:
         text = re.sub(pattern, replacement, text)
     match = _TIME.fullmatch(text)
     try:
-        moment = _moment(match) if match else None
+        moment = _parsed(*match.groups()) if match else None
     except ValueError:
         moment = None
     if moment is None:
