@@ -11,10 +11,7 @@ from tests.conventions.walk import ROOT
 
 # These modules check the part first, and fall back or raise a clear error. Their docstrings say how.
 CHECKED = {
-    "apps/server/connections.py": (
-        "uvicorn.protocols.http.flow_control uvicorn.protocols.http.h11_impl uvicorn.server "
-        "write_paused"
-    ),
+    "apps/server/connections.py": "uvicorn.protocols.http.h11_impl uvicorn.server",
     "bridge/drivers.py": "_con _top_xact",
     "contrib/connection_users.py": (
         "single_thread_executor "
@@ -34,6 +31,8 @@ CHECKED = {
     "core/arguments/decorators.py": "__pydantic_decorators__",
     "core/arguments/schemas.py": "_use_prebuilt",
     "core/db/jit.py": "_maybe_prepare_gen _pipeline _process_results",
+    # core/db/own_pool.py reads `_configure` of the application's pool. The search misses that name.
+    "core/interpreter/abandoned.py": "_log_destroy_pending",
     "core/interpreter/bytecode.py": "co_code opmap opname",
     "core/interpreter/containers.py": "get_referents",
     "core/interpreter/cycles.py": "_is_gil_enabled get_referents getrefcount",
@@ -42,7 +41,6 @@ CHECKED = {
     "core/interpreter/reachable.py": "get_referents",
     "core/interpreter/tasks.py": "_must_cancel getrefcount",
     "monitoring/notifying/receivers.py": "_slot",
-    "toolkit/http/errors.py": "original_router",
 }
 # These wrap a documented method, because the library has no hook for that moment.
 WRAPPED = {
@@ -69,12 +67,6 @@ BOUNDED = {
         ),
     },
     "openpyxl": {"core/lists/workbooks.py": "_worksheet_path openpyxl.reader.excel"},
-    "psycopg-pool": {
-        "core/db/own_pool.py": (
-            "_add_connection _add_to_pool _connect _get_ready_connection _maybe_grow_pool "
-            "_opened _pool psycopg_pool.pool_async"
-        )
-    },
 }
 
 

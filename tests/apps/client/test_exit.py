@@ -58,6 +58,39 @@ asyncio.new_event_loop().run_until_complete(borrowed(client))
 assert not is_open(*used)
 """
 
+STOPPED_LOOP = """
+client = awa.AsyncClient()
+asyncio.new_event_loop().run_until_complete(borrowed(client))
+"""
+
+CLOSED_LOOP = """
+client, loop = awa.AsyncClient(), asyncio.new_event_loop()
+loop.run_until_complete(borrowed(client))
+loop.close()
+"""
+
+CONNECTING = """
+async def main():
+    is_connecting = asyncio.Event()
+
+    async def url():
+        is_connecting.set()
+        await asyncio.Event().wait()
+
+    main.client = awa.AsyncClient(url)
+    await main.client.pool.open()
+    await is_connecting.wait()
+asyncio.run(main())
+"""
+
+FORKED = """
+client = awa.Client()
+client.list_jobs()
+if os.fork():
+    os.wait()
+    client.list_jobs()
+"""
+
 # asyncio's executor ends with the main thread. The driver also uses it to resolve a host name.
 LATE_THREAD = """
 async def url():
@@ -75,9 +108,13 @@ threading.Thread(target=late).start()
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize("script", [DROPPED, OWN_LOOPS, LATE_THREAD], ids=["drop", "loops", "late"])
+@pytest.mark.parametrize(
+    "script",
+    [DROPPED, OWN_LOOPS, STOPPED_LOOP, CLOSED_LOOP, CONNECTING, FORKED, LATE_THREAD],
+    ids=["drop", "loops", "stopped", "closed", "connecting", "forked", "late"],
+)
 def test_unclosed_client_ends_quietly(database_url: str, script: str) -> None:
     environment = os.environ | {"AWA_DATABASE_URL": database_url}
-    command = [sys.executable, "-c", PRELUDE + script]
+    command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", PRELUDE + script]
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")

@@ -9,7 +9,8 @@ import pytest
 import awa
 from awa.core.db.budget import Layout
 from awa.core.db.own_pool import OwnPool
-from awa.core.db.pool import connection
+from awa.core.db.pool import connection, make_pool, pool_like
+from awa.core.db.worker_pool import WorkerPool
 from tests.fixtures.limits import limited_role
 from tests.fixtures.pools import open_pool
 from tests.fixtures.waiting import eventually
@@ -41,14 +42,14 @@ def test_budget_below_four_is_refused(budget):
         awa.Settings.from_env({"AWA_MAX_CONNECTIONS": budget})
 
 
-async def test_pool_keeps_only_its_oldest_connection_after_a_peak(database_url, monkeypatch):
+async def test_pool_keeps_only_one_connection_after_a_peak(database_url, monkeypatch):
     monkeypatch.setattr("awa.core.db.own_pool.UNUSED_MAX_S", 0.02)
     async with open_pool(database_url, private=True) as pool:
         async with AsyncExitStack() as peak:
-            oldest, *others = [await peak.enter_async_context(connection(pool)) for _ in range(4)]
-        await eventually(lambda: all(conn.closed for conn in others))
+            used = [await peak.enter_async_context(connection(pool)) for _ in range(4)]
+        await eventually(lambda: sum(conn.closed for conn in used) == 3)
         async with connection(pool) as conn:
-            assert conn is oldest
+            assert conn in used
 
 
 async def test_client_in_a_worker_process_keeps_no_unused_connection(database_url, monkeypatch):
@@ -61,10 +62,16 @@ async def test_client_in_a_worker_process_keeps_no_unused_connection(database_ur
             await eventually(lambda conn=conn: conn.closed)
 
 
+def worker_pool(url):
+    pool = pool_like(make_pool(url), 10, pool_class=WorkerPool)
+    pool.reconnect_timeout = 0.05
+    pool.expect_work()
+    return pool
+
+
 async def test_refused_pool_leaves_a_connection_to_other_processes(database_url, caplog):
     with limited_role(database_url, 3) as url:
-        async with open_pool(url) as pool:
-            pool.makes_room = True
+        async with worker_pool(url) as pool:
             async with AsyncExitStack() as peak:
                 borrowed = [await peak.enter_async_context(connection(pool)) for _ in range(3)]
                 with pytest.raises(awa.DatabaseError):
@@ -75,11 +82,13 @@ async def test_refused_pool_leaves_a_connection_to_other_processes(database_url,
                 assert conn in borrowed
 
 
-async def test_refused_pool_keeps_its_only_connection(database_url, caplog):
+@pytest.mark.parametrize("attempts", [1, 3])
+async def test_refused_pool_keeps_its_only_connection(database_url, caplog, attempts):
     with limited_role(database_url, 1) as url:
-        async with open_pool(url) as pool:
-            pool.makes_room = True
+        async with worker_pool(url) as pool:
+            await pool.wait()
             async with connection(pool) as only:
+                await pool.resize(attempts, 10)
                 waiting = asyncio.create_task(pool.getconn())
                 await eventually(lambda: "AWA_MAX_CONNECTIONS" in caplog.text)
             received = await waiting

@@ -1,10 +1,11 @@
-"""A cancelled task ends, whatever the pool is doing."""
+"""A cancelled task ends, whatever the pool is doing, and an urgent one passes the others."""
 
 import asyncio
 
 import pytest
 
-from awa.core.db.pool import Pool, connection, make_pool
+from awa.core.db.pool import Pool, connection, first_in_line, make_pool
+from tests.fixtures.waiting import eventually
 
 
 async def hold(pool: Pool) -> None:
@@ -37,6 +38,24 @@ async def test_cancellation_works_while_a_connection_is_assigned(
             pass  # the connection was returned
     finally:
         await pool.close()
+
+
+async def test_urgent_caller_passes_the_others_and_they_keep_their_order(database_url: str) -> None:
+    served: list[str] = []
+
+    async def call(name: str, borrow: connection) -> None:
+        async with borrow:
+            served.append(name)
+
+    pool = make_pool(database_url, max_size=1)
+    async with pool, asyncio.TaskGroup() as calls, connection(pool):
+        for name in "abc":
+            calls.create_task(call(name, connection(pool)))
+        await eventually(lambda: pool.get_stats()["requests_waiting"] == 3)
+        calls.create_task(call("urgent", first_in_line(pool)))
+        for _ in range(100):
+            await asyncio.sleep(0)
+    assert served == ["urgent", "a", "b", "c"]
 
 
 async def test_task_can_use_the_pool_while_it_is_being_cancelled(database_url: str) -> None:

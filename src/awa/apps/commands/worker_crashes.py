@@ -20,7 +20,6 @@ from awa.apps.worker.processes.kind import Application, KindProcesses
 from awa.apps.worker.runtime import Worker
 from awa.core.db import run
 from awa.core.db.errors import mapped_errors
-from awa.core.db.own_pool import OwnPool
 from awa.core.db.pool import Pool, connect_like
 from awa.core.db.run import Borrow, Connection
 from awa.core.engine.observing import metrics
@@ -52,8 +51,6 @@ async def _open_pools(client: RunMethods) -> list[Pool]:
     """Open the pools for handlers. They connect only when a handler uses them."""
     members = _members(client)
     for member in members:
-        if isinstance(member.pool, OwnPool):
-            await member.pool.release()
         await member._connector.open(wait=False)
     return [member.pool for member in members]
 

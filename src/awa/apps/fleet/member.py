@@ -9,6 +9,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from awa.apps.client.client import AsyncClient
 from awa.core.db.dead_connections import ServerWatch
 from awa.core.db.errors import is_lost_connection
+from awa.core.db.own_pool import source_of
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError
 from awa.core.fleet.gather import named_errors, no_response, with_name
@@ -43,7 +44,7 @@ class Member(AsyncClient):
         watch = None
         try:
             async with self._connector.connection() as conn:
-                watch = ServerWatch(conn, self.pool.conninfo, probe_after_s)
+                watch = ServerWatch(conn, source_of(self.pool).conninfo, probe_after_s)
                 try:
                     yield conn
                 finally:

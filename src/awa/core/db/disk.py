@@ -9,6 +9,7 @@ from psycopg_pool import AsyncConnectionPool
 
 from awa.core.db import run
 from awa.core.db.errors import is_disk_full, is_read_only, sqlstate
+from awa.core.db.own_pool import source_of
 from awa.core.db.run import Borrow, Connection
 from awa.core.errors import AwaError
 
@@ -28,7 +29,7 @@ _had_space_s: WeakKeyDictionary[object, float] = WeakKeyDictionary()
 def note(pool: AsyncConnectionPool[Any], error: BaseException) -> None:
     """Remember an error of one of the pool's connections if it means a full disk."""
     if is_disk_full(error):
-        _failed_s[pool.conninfo] = monotonic()
+        _failed_s[source_of(pool).conninfo] = monotonic()
 
 
 async def why_unwritable(
@@ -43,7 +44,9 @@ async def why_unwritable(
     Recent errors of this process count too, unless they are from before `since_s`. A program that
     `only_reads` accepts a read-only database.
     """
-    if _failed_s.get(pool.conninfo, -math.inf) > max(since_s, monotonic() - REMEMBERED_S):
+    if _failed_s.get(source_of(pool).conninfo, -math.inf) > max(
+        since_s, monotonic() - REMEMBERED_S
+    ):
         return FULL
     try:
         async with borrow() as conn:

@@ -11,6 +11,7 @@ import inspect
 import math
 import os
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -27,7 +28,8 @@ from awa.core.db.dead_connections import backend_start_s, has_input, response_li
 from awa.core.db.errors import NoUrl, is_read_only, is_refusal, mapped_errors, translate
 from awa.core.db.large_results import EagerConnection
 from awa.core.db.loaders import register_loaders
-from awa.core.db.own_pool import Configure, FailFastPool, OwnPool, application_configure
+from awa.core.db.own_pool import OwnPool, source_of
+from awa.core.db.source import Source
 from awa.core.db.urls import checked
 from awa.core.support.waiting import in_daemon_thread
 from awa.core.telemetry.background import suppressed, trace_only_jobs
@@ -38,7 +40,7 @@ POOL_TIMEOUT_S = 30.0
 # outage.
 RECONNECT_TIMEOUT_S = 3.0
 # An application's pool keeps unused connections for longer than Awa's own pools do.
-CLIENT_UNUSED_MAX_S = 30.0
+CLIENT_UNUSED_MAX_S = 10.0
 
 # Detects a network that drops packets after about half a minute, instead of two hours.
 SILENT_NETWORK = {
@@ -128,27 +130,31 @@ def make_pool(
     `private` means that only Awa's own statements use the pool, so it can have a safe search_path.
     With `fail_fast`, callers don't wait for a server that refuses connections.
     """
-    pool = (FailFastPool if fail_fast else OwnPool)(
+    may_prepare = prepare is not False
+    source = Source(
         _conninfo(url, application_name=application_name, connect_timeout_s=connect_timeout_s),
-        min_size=min_size,
+        {"autocommit": True, "prepare_threshold": 5 if prepare else None},
+        configure=partial(_set_up, private=private, may_prepare=may_prepare),
+        may_prepare=may_prepare,
+    )
+    is_released = OwnPool.is_in_worker_process
+    pool = OwnPool(
+        source,
+        min_size=0 if is_released else min_size,
         max_size=max_size,
         timeout=timeout_s,
-        max_idle=own_pool.UNUSED_MAX_S if private else CLIENT_UNUSED_MAX_S,
+        max_idle=own_pool.UNUSED_MAX_S if private or is_released else CLIENT_UNUSED_MAX_S,
         reconnect_timeout=0.0 if fail_fast else RECONNECT_TIMEOUT_S,
-        open=False,
-        kwargs={"autocommit": True, "prepare_threshold": 5 if prepare else None},
-        configure=partial(_configure, private=private, may_prepare=prepare is not False),
     )
-    pool.may_prepare = prepare is not False
+    pool.fails_fast = fail_fast
     return pool
 
 
-async def _configure(
+async def _set_up(
     conn: psycopg.AsyncConnection[Any],
     *,
     private: bool,
     may_prepare: bool,
-    first: Configure | None = None,
     is_background: bool = False,
 ) -> None:
     """Prepare a new connection, so that defaults of the role or the database do no harm.
@@ -156,9 +162,6 @@ async def _configure(
     Behind a pooler, most settings of the session would reach other programs. The isolation level is
     then set for each transaction, and JIT for each statement.
     """
-    await conn.set_autocommit(True)
-    if first is not None:
-        await first(conn)
     if is_background:
         trace_only_jobs(conn)
     register_loaders(conn)
@@ -213,7 +216,7 @@ class connection:  # noqa: N801 (every job uses it, and a class is faster than a
             finally:
                 self._outbox.is_open = False
                 if error is not None and is_read_only(error):
-                    self._reconnect()
+                    await self._reconnect()
                 unreplicated = take_unreplicated_error(self._conn)
                 await self._pool.putconn(self._conn)
         if isinstance(error, psycopg.Error):
@@ -221,10 +224,10 @@ class connection:  # noqa: N801 (every job uses it, and a class is faster than a
         if unreplicated is not None and error is None:
             raise unreplicated
 
-    def _reconnect(self) -> None:
+    async def _reconnect(self) -> None:
         """After a switchover, only a new connection reaches the server that accepts writes."""
         if isinstance(self._pool, OwnPool):
-            self._pool.renew(self._conn)
+            await self._pool.renew()
         else:
             self._conn.pgconn.finish()
 
@@ -279,27 +282,26 @@ def is_exhausted(pool: Pool, error: BaseException) -> bool:
 TIMEOUT_S: Final = 5.0
 
 
-def pool_like(pool: Pool, max_size: int, *, private: bool = True) -> OwnPool:
+def pool_like(
+    pool: Pool, max_size: int, *, private: bool = True, pool_class: type[OwnPool] = OwnPool
+) -> OwnPool:
     """Return a closed pool for the same database, with the `configure` of the application."""
-    first = application_configure(pool)
-    may_prepare = isinstance(pool, OwnPool) and pool.may_prepare  # else its own options decide
-    is_eager = private and pool.connection_class is psycopg.AsyncConnection
-    copy = OwnPool(
-        pool.conninfo,
-        connection_class=EagerConnection if is_eager else pool.connection_class,
-        kwargs=pool.kwargs,
-        min_size=1,
+    source = source_of(pool)
+    configure = partial(
+        _set_up, private=private, may_prepare=source.may_prepare, is_background=private
+    )
+    source = replace(source, configure=configure)
+    if private and source.connection_class is psycopg.AsyncConnection:
+        source.connection_class = EagerConnection
+    is_released = OwnPool.is_in_worker_process and not private
+    return pool_class(
+        source,
+        min_size=0 if is_released else 1,
         max_size=max_size,
         timeout=TIMEOUT_S if private else pool.timeout,
-        max_idle=own_pool.UNUSED_MAX_S if private else CLIENT_UNUSED_MAX_S,
+        max_idle=own_pool.UNUSED_MAX_S if private or is_released else CLIENT_UNUSED_MAX_S,
         reconnect_timeout=RECONNECT_TIMEOUT_S,
-        open=False,
-        configure=partial(
-            _configure, private=private, may_prepare=may_prepare, first=first, is_background=private
-        ),
     )
-    copy.copied_configure, copy.may_prepare = first, may_prepare
-    return copy
 
 
 async def connect_like(pool: Pool, timeout_s: float | None = None) -> psycopg.AsyncConnection[Any]:

@@ -11,6 +11,7 @@ from psycopg.conninfo import make_conninfo
 
 import awa
 from awa.core.db.pool import connection, pool_like
+from awa.core.db.worker_pool import WorkerPool
 from tests.fixtures.limits import counting_connect, limited_role
 from tests.fixtures.sessions import statement_watchers
 from tests.fixtures.waiting import eventually
@@ -228,7 +229,7 @@ async def test_one_statement_checks_all_idle_queues_and_finds_an_unannounced_job
 async def test_worker_without_jobs_opens_no_further_connections(
     database_url, settings, conn, monkeypatch, listen
 ):
-    monkeypatch.setattr("awa.core.db.own_pool.GROW_AFTER_S", 600)
+    monkeypatch.setattr("awa.core.db.worker_pool.GROW_AFTER_S", 600)
     settings, counts = replace(settings, max_connections=0), []
     async with awa.AsyncClient(database_url, settings=settings, listen=listen) as client:
         monkeypatch.setattr(psycopg.AsyncConnection, "connect", counting_connect(counts.append))
@@ -238,19 +239,16 @@ async def test_worker_without_jobs_opens_no_further_connections(
         await client.shutdown(timeout=0)
 
 
-async def test_worker_uses_its_oldest_idle_connection(pool):
-    async with pool_like(pool, 2) as own:
-        own.makes_room = True
-        async with connection(own) as oldest, connection(own):
-            pass
-        for _ in range(2):
-            async with connection(own) as conn:
-                assert conn is oldest
+async def test_idle_pool_grows_for_a_caller_that_has_waited(pool, monkeypatch):
+    monkeypatch.setattr("awa.core.db.worker_pool.GROW_AFTER_S", 0.01)
+    own = pool_like(pool, 2, pool_class=WorkerPool)
+    async with own, connection(own), connection(own):
+        assert len(own.connections()) == 2
 
 
 async def test_pool_grows_at_once_while_jobs_run(client, conn, worker_of, monkeypatch):
-    monkeypatch.setattr("awa.core.db.own_pool.GROW_AFTER_S", 600)
-    monkeypatch.setattr("awa.core.db.own_pool.EXPECTS_WORK_S", 600)
+    monkeypatch.setattr("awa.core.db.worker_pool.GROW_AFTER_S", 600)
+    monkeypatch.setattr("awa.core.db.worker_pool.EXPECTS_WORK_S", 600)
 
     @client.task(dict, kind="borrowing")
     async def borrowing(job):

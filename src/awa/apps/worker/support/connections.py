@@ -6,15 +6,14 @@ from collections.abc import Collection
 from typing import Final
 from uuid import UUID
 
-from psycopg_pool import PoolTimeout
-
 from awa.core.db import run
 from awa.core.db.budget import LAYOUT, Layout
-from awa.core.db.errors import translate
 from awa.core.db.own_pool import OwnPool
-from awa.core.db.pool import Pool, pool_like
+from awa.core.db.pool import Pool, connection, pool_like
 from awa.core.db.reserved_connection import ReservedConnection
 from awa.core.db.run import Connection
+from awa.core.db.worker_pool import WorkerPool
+from awa.core.errors import AwaError
 from awa.core.settings import Settings
 
 # Simultaneous claims.
@@ -41,9 +40,8 @@ class Connections:
         size = min(queues, CLAIM_CONNECTIONS) + RESULT_CONNECTIONS if queues else 0
         size += MAINTENANCE_CONNECTIONS if "maintenance" in roles else 0
         share = (self._layout or Layout()).share(settings.max_connections)
-        self.pool = pool_like(client_pool, max(size if share is None else min(size, share - 1), 1))
-        self.pool.makes_room = True
-        self.pool.expects_work_until_s = 0.0
+        size = size if share is None else min(size, share - 1)
+        self.pool = pool_like(client_pool, max(size, 1), pool_class=WorkerPool)
         if share is not None:  # waiting in line is normal now
             self.pool.timeout = max(self.pool.timeout, settings.pool_timeout_s)
         self.reserved = ReservedConnection(self.pool, client_pool, is_bounded=share is not None)
@@ -55,10 +53,13 @@ class Connections:
         is_only_for_handlers = self._layout is not None or self.reserved.is_bounded
         if is_only_for_handlers and isinstance(self._client_pool, OwnPool):
             await self._client_pool.release()
+        await self.pool.open()
         try:
-            await self.pool.open(wait=True, timeout=self._settings.pool_timeout_s)
-        except PoolTimeout as timeout:
-            raise translate(self.pool.problem or timeout) from timeout
+            async with connection(self.pool, self._settings.pool_timeout_s):
+                pass
+        except AwaError:
+            await self.pool.close()
+            raise
 
     async def record(self, conn: Connection, runtime_id: UUID) -> None:
         """Store the bounds, which `awa doctor` adds up."""

@@ -1,0 +1,59 @@
+"""The pool of a worker, which takes as little of the server's connection limit as it can."""
+
+import asyncio
+import math
+from time import monotonic
+from typing import Final
+
+from awa.core.db.own_pool import OwnPool
+from awa.core.db.run import Connection
+
+# Unless it expects work, the pool only grows for a caller that has waited this long.
+GROW_AFTER_S: Final = 0.5
+EXPECTS_WORK_S: Final = 10.0
+# After a refusal, the pool doesn't grow for this long.
+REFUSED_PAUSE_S: Final = 30.0
+
+
+class WorkerPool(OwnPool):
+    """A pool that grows only for work, so that polls and starts open no connections."""
+
+    _lowered_size = 1
+    _lowered_until_s = _expects_work_until_s = -math.inf
+
+    def expect_work(self) -> None:
+        """For a while, grow as soon as a caller has to wait."""
+        self._expects_work_until_s = monotonic() + EXPECTS_WORK_S
+
+    def allowed_size(self) -> int:
+        """Return how many connections the pool may hold now."""
+        counted = self.get_stats()["pool_size"]
+        if monotonic() < self._lowered_until_s:
+            # psycopg's pool also counts attempts, and would close working connections for them.
+            attempts = max(counted - len(self.connections()), 0)
+            return min(self._lowered_size + attempts, self.max_size)
+        if monotonic() < self._expects_work_until_s:
+            return self.max_size
+        return min(counted or 1, self.max_size)
+
+    async def _wait_in_line(self, timeout_s: float) -> Connection:
+        """A long wait counts as work."""
+        if monotonic() < self._expects_work_until_s:
+            return await super()._wait_in_line(timeout_s)
+        timer = asyncio.get_running_loop().call_later(GROW_AFTER_S, self._grow)
+        try:
+            return await super()._wait_in_line(timeout_s)
+        finally:
+            timer.cancel()
+
+    def _grow(self) -> None:
+        self.expect_work()
+        self._restart_waits()
+
+    async def _refused(self, problem: Exception) -> None:
+        """Give up a connection, so that a process without any can start."""
+        await super()._refused(problem)
+        if monotonic() >= self._lowered_until_s:
+            self._lowered_until_s = monotonic() + REFUSED_PAUSE_S
+            self._lowered_size = max(len(self.connections()) - 1, 1)
+        await self._apply_allowed_size()
