@@ -37,7 +37,7 @@ EVERY: Final = "@every "
 BOTH_DAYS: Final = " +"
 _UNITS: Final = {"day": 86400, "hour": 3600, "minute": 60, "second": 1}
 _ZONE_PREFIX: Final = re.compile(r"(?:CRON_)?TZ ?= ?(\S+) ?", re.I)
-_RANGE: Final = re.compile(r"(?P<start>\w+)-(?P<end>\w+)(?:/(?P<step>[0-9]+))?")
+_RANGE: Final = re.compile(r"(?P<start>\w+)-(?P<end>\w+)(?:/(?P<step>[0-9]{1,19}))?")
 _EXPECTED_FIELDS: Final = "five fields (minute hour day month weekday) or six with seconds first"
 
 

@@ -12,10 +12,10 @@ from awa.cron.bulk_changes import Action, Change
 from awa.cron.times import local_time, pause_time
 from awa.toolkit.console.pages import PageRoute, go
 from awa.toolkit.console.render import render, sentence
-from awa.toolkit.console.shown import shown
+from awa.toolkit.console.shown import refuse_another_pause, shown
 from awa.toolkit.console.sorting import page_rows
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import actor_of, changing, reading
+from awa.toolkit.http.context import actor_of, changing, reading, shown_to
 from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.forms import read_form
 
@@ -268,6 +268,9 @@ async def remove(request: Request) -> Response:
     name = form.required("name")
     try:
         async with changing(request) as conn:
+            await service.record_job_on_removal(
+                conn, shown_to(request, await service.get(conn, name))
+            )
             row = await api.remove_one(request, conn, name, form.get("reason"))
             if shown(form, "version") not in (None, _version(row)):  # this rolls the removal back
                 raise Conflict("nothing was removed, because the schedule has changed meanwhile")
@@ -281,8 +284,10 @@ async def remove(request: Request) -> Response:
 @needs(Right.CHANGE)
 async def resume(request: Request) -> Response:
     """Resume a schedule."""
-    name = (await read_form(request)).required("name")
+    form = await read_form(request)
+    name = form.required("name")
     async with changing(request) as conn:
+        refuse_another_pause(form, await service.locked(conn, name))
         _, row = await history.resume(conn, name)
     if row["missed_ticks"]:  # its page offers the backfill
         return go(request, "/cron/schedule", name=name, notice=f"The schedule {name} is resumed.")

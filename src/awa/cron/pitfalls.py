@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from awa.cron.expression import Field, fields_of, interval_s
 
-_STEP: Final = re.compile(r"(?P<start>\*|\w+)(?:-(?P<end>\w+))?/(?P<step>[0-9]+)")
+_STEP: Final = re.compile(r"(?P<start>\*|\w+)(?:-(?P<end>\w+))?/(?P<step>[0-9]{1,19})")
 _WEEKS: Final = ("1-7", "8-14", "15-21", "22-28")
 
 

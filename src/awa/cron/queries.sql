@@ -133,6 +133,18 @@ UPDATE awa.cron_jobs c
 RETURNING c.name
 
 
+-- name: record_job_on_removal
+-- Sets the job that awa.remove_schedule records in this transaction.
+-- params: job
+SELECT set_config('awa.removed_job', %(job)s, true) <> ''
+
+
+-- name: lock_pause
+-- Returns the pause of a schedule, which then can't change until the transaction ends.
+-- params: name
+SELECT c.paused_at, c.paused_by FROM awa.cron_jobs c WHERE c.name = %(name)s FOR NO KEY UPDATE
+
+
 -- name: resume
 -- Resumes a schedule with its next tick. Missed ticks are skipped.
 -- params: name, next_fire_at: the first tick from now on

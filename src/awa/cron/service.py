@@ -22,6 +22,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.engine.change import get_job
 from awa.core.errors import AwaError, Conflict, NotFound, UniqueConflict, ValidationError
 from awa.core.job import Job
+from awa.core.json import to_text
 from awa.core.logs import Log
 from awa.core.options import DEFAULTS, EXPIRES_KEY, SEQUENTIAL_KEY, TIMEOUT_KEY, JobOptions
 from awa.core.paging import BY_NAME
@@ -368,6 +369,18 @@ async def pause(
     if not changed and row["paused_at"]:
         row["warnings"] = [earlier_pause(row)]
     return row
+
+
+async def record_job_on_removal(conn: Connection, schedule: CronJob) -> None:
+    """Have this transaction's removal record the job of a schedule, whose secrets are hidden."""
+    kept = ("name", "args", *SCHEDULE_OPTIONS)
+    job = {name: value for name, value in schedule.items() if name in kept and value is not None}
+    await run.value(conn, "cron/record_job_on_removal", {"job": to_text(job)})
+
+
+async def locked(conn: Connection, name: str) -> Row | None:
+    """Return the pause of a schedule, which then can't change until the transaction ends."""
+    return await run.row(conn, "cron/lock_pause", {"name": name})
 
 
 @takes_target(merge.row)

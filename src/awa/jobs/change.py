@@ -308,6 +308,16 @@ async def _because(conn: Connection, reason: str | None) -> AsyncIterator[None]:
     await run.value(conn, "awa.set_reason", {"reason": previous})
 
 
+async def lock_job(conn: Connection, job_id: int) -> Job[Any] | None:
+    """Lock a waiting job until the transaction ends, and return it. None if it doesn't wait."""
+    began_s = monotonic()
+    while not await engine.lock_waiting(conn, [job_id]):
+        if await engine.explain_one(conn, job_id) != "locked":
+            return None
+        await wait_for_lock(conn, job_id, began_s)
+    return await read_job(conn, job_id)
+
+
 async def wait_for_lock(conn: Connection, job_id: int, began_s: float) -> None:
     """Pause before the next try to change a locked job. Raises Conflict after too many."""
     if monotonic() > began_s + LOCKED_TIMEOUT_S:

@@ -16,8 +16,6 @@ from awa.core.checks import PRIORITY_FIRST, PRIORITY_LAST
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import (
-    AwaError,
-    Conflict,
     DatabaseError,
     TooSlow,
     ValidationError,
@@ -51,10 +49,11 @@ from awa.jobs.timeline import MARKS, is_of_unknown_kind
 from awa.toolkit.console import render as console
 from awa.toolkit.console.context import job_url, new_operation_url, url_for
 from awa.toolkit.console.failures import example_error
+from awa.toolkit.console.mistakes import without_field_names
 from awa.toolkit.console.pages import PageRoute, go, go_to
 from awa.toolkit.console.periods import REPAIRABLE_STATES
 from awa.toolkit.console.render import render
-from awa.toolkit.console.shown import shown
+from awa.toolkit.console.shown import refuse_changes, shown
 from awa.toolkit.console.sorting import sort_of
 from awa.toolkit.fleet import Target
 from awa.toolkit.http.access import Right, needs
@@ -184,7 +183,7 @@ async def jobs_page(
 
 
 def _refused(request: Request, entered: SearchInput, refusal: ValidationError) -> Response:
-    problem = {"message": str(refusal), "suggestion": None}
+    problem = {"message": without_field_names(refusal), "suggestion": None}
     return _page(request, SearchInput(entered.text, None, (problem,)), _Results(), None, status=422)
 
 
@@ -334,6 +333,7 @@ def _page(
 
 
 PRIORITIES: Final = tuple(range(PRIORITY_FIRST, PRIORITY_LAST + 1))
+_LABELS: Final = {"priority": "Priority", "queue": "Queue", "run_at": "Due"}
 
 
 @router.get("/jobs/{job_id}")
@@ -341,14 +341,14 @@ PRIORITIES: Final = tuple(range(PRIORITY_FIRST, PRIORITY_LAST + 1))
 async def job_page(request: Request, job_id: str, steps: str | None = None) -> Response:
     """Show a job. `steps` is the cursor of a workflow's earlier steps."""
     await select_job(request, job_number(job_id))
-    return await _job_page(request, job_number(job_id), steps=steps)
+    return await _job_page(request, job_number(job_id), steps)
 
 
 Change = Callable[[Request, Connection, int, Form], Awaitable[str | Response]]
 
 
 def _action(path: str) -> Callable[[Change], None]:
-    """Serve a form of a job's page, which then shows the returned notice or page, or the error."""
+    """Serve a form of a job's page, which then shows the returned notice or page."""
 
     def add(change_job: Change) -> None:
         @router.post("/jobs/{job_id}/" + path, name=change_job.__name__)
@@ -356,14 +356,8 @@ def _action(path: str) -> Callable[[Change], None]:
         async def act(request: Request, job_id: str) -> Response:
             form = await read_form(request)
             number = job_number(job_id)
-            try:
-                async with jobs.committing_repeated_cancellation(changing(request)) as conn:
-                    notice = await change_job(request, conn, number, form)
-            except Conflict as refusal:
-                typed = form.get("payload")
-                return await _job_page(
-                    request, number, status=409, refusal=refusal, payload=typed.strip()
-                )
+            async with jobs.committing_repeated_cancellation(changing(request)) as conn:
+                notice = await change_job(request, conn, number, form)
             if isinstance(notice, Response):
                 return notice
             return go_to(request, job_url(request, number, q=_search_of(request)), notice=notice)
@@ -440,6 +434,7 @@ async def set_priority(request: Request, conn: Connection, job_id: int, form: Fo
     if text not in map(str, PRIORITIES):
         problem = f"expected {PRIORITY_FIRST} to {PRIORITY_LAST}, got {text[:20]!r}"
         raise invalid_field("priority", problem)
+    await _refuse_overwriting(conn, job_id, form, "priority")
     lines = [f"Job {job_id} now has priority {text}."]
     actor = actor_of(request).name
     await jobs.set_job_priority(conn, job_id, int(text), actor=actor, warn=lines.extend)
@@ -450,6 +445,7 @@ async def set_priority(request: Request, conn: Connection, job_id: int, form: Fo
 async def move(request: Request, conn: Connection, job_id: int, form: Form) -> str:
     """Move the job to another queue."""
     queue = form.get("queue")
+    await _refuse_overwriting(conn, job_id, form, "queue")
     lines = [f"Job {job_id} is now in the queue {queue}."]
     await jobs.move_job(conn, job_id, queue, actor=actor_of(request).name, warn=lines.extend)
     return "\n".join(lines)
@@ -464,6 +460,7 @@ async def reschedule(request: Request, conn: Connection, job_id: int, form: Form
         raise invalid_field("run_at", str(problem)) from None
     except OverflowError:
         raise invalid_field("run_at", "must lie before the year 10000") from None
+    await _refuse_overwriting(conn, job_id, form, "run_at")
     warnings: list[str] = []
     actor = actor_of(request).name
     job = await jobs.reschedule_job(conn, job_id, due, actor=actor, warn=warnings.extend)
@@ -471,15 +468,18 @@ async def reschedule(request: Request, conn: Connection, job_id: int, form: Form
     return "\n".join([notice, *warnings])
 
 
-async def _job_page(
-    request: Request,
-    job_id: int,
-    *,
-    status: int = 200,
-    refusal: AwaError | None = None,
-    steps: str | None = None,
-    payload: str = "",
-) -> Response:
+async def _refuse_overwriting(conn: Connection, job_id: int, form: Form, name: str) -> None:
+    """Lock the job. Raises Conflict if a field no longer has the value that the page showed."""
+    if job := await jobs.lock_job(conn, job_id):
+        current = _changeable(job.priority, job.queue, job.run_at)[name]
+        refuse_changes(form, {name: current}, _LABELS)
+
+
+def _changeable(priority: int, queue: str, run_at: datetime) -> dict[str, str]:
+    return {"priority": str(priority), "queue": queue, "run_at": console.exact_instant(run_at)}
+
+
+async def _job_page(request: Request, job_id: int, steps: str | None) -> Response:
     async with reading(request) as conn:
         logs_url = served(request).settings.logs_url
         detail = await read.detail(conn, job_id, mask=mask_of(request), logs_url=logs_url)
@@ -497,7 +497,6 @@ async def _job_page(
     return render(
         request,
         "jobs/job.html",
-        status=status,
         **detail,
         rule=rule,
         wait=wait,
@@ -509,7 +508,7 @@ async def _job_page(
         context_values=context_values(job["metadata"]),
         steps_cursor=steps,
         found_by=_search_of(request),
-        typed_payload=payload,
+        changeable=_changeable(job["priority"], job["queue"], job["run_at"]),
         marks=MARKS,
         operation_result=batch.result,
         reason_in_words=batch.reason_in_words,
@@ -520,8 +519,6 @@ async def _job_page(
         last_error=_last_error(job),
         unknown_kind=_unknown_kind(job),
         waits_for=next((callback for callback in detail["callbacks"] if callback["waits"]), None),
-        refusal=console.sentence(refusal.message) if refusal else None,
-        refusal_hint=console.sentence(refusal.hint) if refusal and refusal.hint else "",
     )
 
 

@@ -9,6 +9,7 @@ from fastapi import APIRouter, Request, Response
 from awa import batch, rules, timeline
 from awa.core.checks import check_queue
 from awa.core.db.reading import clock
+from awa.core.db.run import Connection
 from awa.core.errors import Conflict, ValidationError
 from awa.core.options import check_run_at
 from awa.core.query.filter import JobFilter
@@ -29,7 +30,7 @@ from awa.toolkit.console.context import database_url, operation_url, queue_url
 from awa.toolkit.console.history_card import history_card
 from awa.toolkit.console.pages import PageRoute, go_to, is_confirmed, must_be_typed
 from awa.toolkit.console.render import render
-from awa.toolkit.console.shown import as_texts, edited, refuse_overwriting
+from awa.toolkit.console.shown import as_texts, edited, refuse_another_pause, refuse_overwriting
 from awa.toolkit.console.sorting import page_rows
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading, served
@@ -73,8 +74,13 @@ async def pause(request: Request) -> Response:
 @needs(Right.CHANGE)
 async def resume(request: Request) -> Response:
     """Resume the queue."""
-    name = (await read_form(request)).required("queue")
-    await service.resume(target_of(request, Use.CHANGE), name, hint=None)
+    form = await read_form(request)
+    name = form.required("queue")
+
+    async def check(conn: Connection) -> None:
+        refuse_another_pause(form, await service.locked(conn, name))
+
+    await service.resume(target_of(request, Use.CHANGE, check), name, hint=None)
     return _return_to_page(request, name, f"The queue {name} is resumed.")
 
 
@@ -204,7 +210,7 @@ async def set_limits(request: Request) -> Response:
     name = check_queue(form.required("queue"))
     try:
         async with changing(request) as conn:
-            current = _limit_texts(await service.locked_limits(conn, name))
+            current = _limit_texts(await service.locked(conn, name))
             refuse_overwriting(form, current, LIMIT_LABELS)
             if not (texts := edited(form, current)):
                 return go_to(request, queue_url(request, name), notice="Nothing was changed.")

@@ -238,11 +238,13 @@ SELECT awa.own_share(m.max_running, m.running_divided_by) AS max_running,
         OR awa.own_share(m.rate_limit, m.rate_divided_by) < m.rate_limit)
 
 
--- name: lock_limits
--- Returns the limits of a queue, and keeps others from changing them until the transaction ends.
+-- name: lock
+-- Returns the limits and the pause of a queue, which then can't change until the transaction ends.
 -- index: queue_meta primary key
 -- params: queue
-SELECT m.max_running, m.rate_limit, m.rate_period_s FROM awa.queue_meta m
+SELECT m.max_running, m.rate_limit, m.rate_period_s, m.paused_by, m.paused_reason,
+       CASE WHEN m.paused THEN m.paused_at END AS paused_at
+  FROM awa.queue_meta m
  WHERE m.queue = %(queue)s FOR NO KEY UPDATE
 
 

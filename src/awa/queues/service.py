@@ -194,10 +194,10 @@ async def set_limits(
     return _with_warnings(settings, await taken_jobs(conn, settings))
 
 
-async def locked_limits(conn: Connection, queue: str) -> Row:
-    """Return the limits of a queue, which then can't change until the transaction ends."""
-    row = await run.row(conn, "queues/lock_limits", {"queue": queue})
-    return row or dict.fromkeys(("max_running", "rate_limit", "rate_period_s"))
+async def locked(conn: Connection, queue: str) -> Row:
+    """Return the limits and the pause of a queue, and lock them until the transaction ends."""
+    row = await run.row(conn, "queues/lock", {"queue": queue})
+    return row or dict.fromkeys(("max_running", "rate_limit", "rate_period_s", "paused_at"))
 
 
 @takes_target()

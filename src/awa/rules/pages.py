@@ -8,7 +8,7 @@ from typing import Any, Final
 from fastapi import APIRouter, Request, Response
 
 from awa.batch import preview_outline
-from awa.core.errors import Conflict, Forbidden, TooSlow, ValidationError, invalid_field
+from awa.core.errors import Forbidden, TooSlow, ValidationError, invalid_field
 from awa.core.fleet.gather import Databases
 from awa.core.query.filter import JobFilter
 from awa.core.query.rule_changes import rule_change_words
@@ -190,10 +190,7 @@ async def change(request: Request, id: str) -> Response:
     expiry = posted.get("expires_at").strip() or None
     if expiry is None:  # its field starts empty
         del current["expires_at"]
-    try:
-        refuse_overwriting(posted, current, labels | {"expires_at": "Expiry"})
-    except Conflict as refused:
-        return go(request, "/rules/{}", id, notice=f"\n{refused.message}")
+    refuse_overwriting(posted, current, labels | {"expires_at": "Expiry"})
     current.pop("expires_at", None)
     edits = edited(posted, current) if any(name in posted for name in ("spec", *labels)) else {}
     if labels and "spec" in posted and not (edits or expiry or stored.get("missing")):
@@ -207,6 +204,7 @@ async def change(request: Request, id: str) -> Response:
         spec=cleared | _spec(stored["action"], texts) if edits else None,
         settings=served(request).settings,
         expires_at=expiry,
+        based_on=stored,
         actor=actor_of(request).name,
     )
     return go(request, "/rules/{}", id, notice="\n".join(["Saved.", *rule["warnings"]]))
@@ -228,6 +226,7 @@ async def end(request: Request, id: str) -> Response:
         spread_seconds=spread,
         actor=actor_of(request).name,
         reason=posted.get("reason") or None,
+        only_active=True,
     )
     notice = "\n".join(["The rule has ended.", *rule.get("warnings", ())])
     return go(request, "/rules/{}", id, notice=notice)

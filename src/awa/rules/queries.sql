@@ -4,6 +4,12 @@
 SELECT ARRAY(SELECT r.id FROM awa.active_rules r WHERE r.guards_up_to IS NULL) AS ids
 
 
+-- name: lock
+-- Returns the changeable values of an active rule, and locks them until the transaction ends.
+-- params: id
+SELECT r.spec, r.expires_at FROM awa.active_rules r WHERE r.id = %(id)s FOR NO KEY UPDATE
+
+
 -- name: change
 -- Changes the spec or the expiry of an active rule.
 -- params: id, spec (null: unchanged), set_expiry, expires_at and lifetime (both null: never), actor

@@ -347,16 +347,18 @@ async def change(
     actor: str | None = None,
     reason: str | None = None,
     settings: Settings | None = None,
+    based_on: StoredRule | None = None,
 ) -> StoredRule:
     """Change the expiry of an active rule, or its numbers. None leaves a value as it is.
 
     In a fleet, databases that are `missing` get the rule. Raises NotFound, ValidationError, and
-    Conflict if the rule has ended.
+    Conflict if the rule has ended, or has changed since `get` returned `based_on`.
     """
-    rule = await get(databases, rule_id)
-    parts = rule.get("databases", as_only(rule)).values()
-    if any(part["state"] != "active" for part in parts):
-        raise Conflict(f"rule {rule['id']} has ended", hint="create a new one")
+    rule = based_on or await get(databases, rule_id)
+    parts = rule.get("databases", as_only(rule))
+    ended = partial(Conflict, f"rule {rule['id']} has ended", hint="create a new one")
+    if any(part["state"] != "active" for part in parts.values()):
+        raise ended()
     if spec is not None and not is_adjustable(rule["action"]):
         raise invalid_field(
             "spec",
@@ -379,7 +381,19 @@ async def change(
         changes, warnings = await _new_spec(databases, rule, spec, settings)
         params |= changes
     await _complete(databases, rule)
-    stored = await _each(databases, lambda conn: run.count(conn, "rules/change", params))
+
+    async def store(name: str, conn: Connection) -> int:
+        if part := parts.get(name):
+            if (now := await run.row(conn, "rules/lock", {"id": rule["id"]})) is None:
+                raise ended()
+            if based_on and not now.items() <= part.items():
+                raise Conflict(
+                    "somebody has changed the rule at the same moment",
+                    hint="check its values, and save again",
+                )
+        return await run.count(conn, "rules/change", params)
+
+    stored = (await gather(databases, store)).check()
     row = await _confirmed(databases, rule["id"], stored)
     if rule["held"] and row["spec"].get("observe"):
         row["warnings"].append("The held jobs start now, because the rule only observes.")
@@ -420,10 +434,12 @@ async def end(
     spread_seconds: float | timedelta | None = None,
     actor: str | None = None,
     reason: str | None = None,
+    only_active: bool = False,
 ) -> StoredRule:
     """End a rule, and release the jobs that it holds: at once, or evenly over `spread_seconds`.
 
-    Ending it again changes only the spread. Raises NotFound and ValidationError.
+    Ending it again changes only the spread, or raises Conflict with `only_active`. Raises NotFound
+    and ValidationError.
     """
     full_id = await _resolve(databases, rule_id)
     params = {
@@ -433,7 +449,8 @@ async def end(
         "reason": check_reason(reason),
         "limit": RELEASE_AT_ONCE_JOBS,
     }
-    ended = (await for_each(databases, lambda name: _end_in(databases, name, params))).check()
+    end_in = partial(_end_in, databases, params=params, only_active=only_active)
+    ended = (await for_each(databases, end_in)).check(Conflict)
     reached = only(databases, ended.results)
     # Later transactions, so that the rule has ended even if these are interrupted.
     await _each(reached, lambda conn: close(conn, full_id))
@@ -453,7 +470,9 @@ async def end(
     return remarks.added(row, gaps)
 
 
-async def _end_in(databases: Databases, name: str, params: Mapping[str, Any]) -> None:
+async def _end_in(
+    databases: Databases, name: str, params: Mapping[str, Any], *, only_active: bool
+) -> None:
     """End a rule in one database.
 
     A spread paces only the jobs that are set aside, and the others would all start at once. So the
@@ -467,7 +486,13 @@ async def _end_in(databases: Databases, name: str, params: Mapping[str, Any]) ->
     while needs_sweep:
         swept = await _each(database, lambda conn: run.value(conn, "rules/continue_sweep", step))
         needs_sweep = bool(swept.results[name])
-    await _each(database, lambda conn: run.count(conn, "rules/end", params))
+
+    async def store(conn: Connection) -> None:
+        if only_active and await run.row(conn, "rules/lock", step) is None:
+            raise Conflict("nothing was changed, because the rule has already ended")
+        await run.count(conn, "rules/end", params)
+
+    await _each(database, store)
 
 
 async def _stalled_release(databases: Databases, rule_id: UUID) -> list[str]:

@@ -7,12 +7,17 @@ from awa.core.checks import check_reason
 from awa.core.query.searching.search_words import instant
 
 
-def earlier_pause(row: Mapping[str, Any]) -> str:
-    """Return the warning about a queue, release or schedule that was paused already."""
+def pause_words(row: Mapping[str, Any]) -> str:
+    """Return who paused something, when and why."""
     reason = f": “{row['paused_reason']}”" if row.get("paused_reason") else ""
     at = f" at {instant(row['paused_at'])}" if row["paused_at"] else ""
+    return f"by {row['paused_by'] or 'somebody'}{at}{reason}"
+
+
+def earlier_pause(row: Mapping[str, Any]) -> str:
+    """Return the warning about a queue, release or schedule that was paused already."""
     return (
-        f"It was already paused by {row['paused_by'] or 'somebody'}{at}{reason}. "
+        f"It was already paused {pause_words(row)}. "
         "Your pause isn't recorded, and ends with that one."
     )
 

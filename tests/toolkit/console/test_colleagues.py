@@ -9,6 +9,7 @@ import pytest
 import awa
 from awa import workflows
 from awa.testing import drain
+from tests.batch.kit import new_runner, operate
 from tests.fixtures.pages import ORIGIN
 from tests.fixtures.waiting import eventually
 
@@ -144,7 +145,8 @@ async def test_a_rule_gets_only_the_edited_values(client, console, conn):
     assert stored[0] == {"max_running": 4, "rate_limit": 9, "rate_period_seconds": 1}
 
     for fields, since in (({"rate": "7/s"}, "5/s to 9/s"), ({"expires_at": "3h"}, "“Expiry” from")):
-        refused = await console.submit(page, "/change", **fields)
+        refused = await console.send(page, "/change", 409, **fields)
+        assert refused.form("/change").fields.items() >= (fields | {"max_running": "4"}).items()
         assert refused.says("Nothing was saved")
         assert refused.says(since)
         assert not is_green(refused)
@@ -162,10 +164,113 @@ async def test_an_operation_gets_only_the_edited_pace(client, console, conn, wor
     page = await console.get(f"/operations/{operation['id']}")
     await console.send(page, "/pace", max_rows_per_second="5", priority="2")
     await console.send(page, "/pace", priority="1")
-    refused = await console.submit(page, "/pace", max_rows_per_second="9", priority="2")
+    refused = await console.send(page, "/pace", 409, max_rows_per_second="9", priority="2")
     assert refused.says("from none to 5")
     pace = "SELECT max_rows_per_second, priority FROM awa.batch_operations"
     assert await value(conn, pace) == (5, 1)
+    assert refused.one("option", selected="").attributes["value"] == "1"
+    await console.send(refused, "/pace", priority="1")
+    assert await value(conn, pace) == (9, 1)
+
+
+async def refused_after_commit(conn, change, send):
+    """Send a form while a colleague's change isn't committed yet, and return the refusal."""
+    blocked = "SELECT pid FROM pg_locks WHERE pg_backend_pid() = ANY (pg_blocking_pids(pid))"
+
+    async def is_blocked():
+        return sending.done() or await value(conn, blocked)
+
+    async with conn.transaction():
+        await conn.execute(change)
+        sending = asyncio.create_task(send)
+        await eventually(is_blocked)
+    return await sending
+
+
+async def test_a_pace_is_checked_and_written_in_one_step(client, console, conn, world):
+    await world.enqueue()
+    operation = await client.submit_batch_operation("cancel", {}, {"queue": "default"})
+    page = await console.get(f"/operations/{operation['id']}")
+    send = console.send(page, "/pace", 409, max_rows_per_second="9", priority="2")
+    await refused_after_commit(
+        conn, "UPDATE awa.batch_operations SET max_rows_per_second = 5", send
+    )
+    assert await value(conn, "SELECT max_rows_per_second FROM awa.batch_operations") == (5,)
+
+
+async def test_a_rule_is_checked_and_written_in_one_step(client, console, conn):
+    rule = await client.create_rule("limit", {"rate_limit": 5}, filter={"kind": "mail"})
+    send = console.send(await console.get(f"/rules/{rule['id']}"), "/change", 409, rate="9/s")
+    change = """UPDATE awa.rules SET spec = spec || '{"max_running": 4}'"""
+    await console.send(await refused_after_commit(conn, change, send), "/change")
+    (spec,) = await value(conn, "SELECT spec FROM awa.rules")
+    assert (spec["max_running"], spec["rate_limit"]) == (4, 9)
+
+
+@pytest.mark.parametrize(
+    ("path", "action", "table"),
+    [
+        ("/queues/default", "/queue/resume", "queue_meta"),
+        ("/queues", "/queue/resume", "queue_meta"),
+        ("/cron", "/cron/resume", "cron_jobs"),
+        ("/releases", "/releases/resume", "releases"),
+        ("/operations/{id}", "/resume", "batch_operations"),
+    ],
+)
+async def test_resuming_ends_only_the_pause_that_was_shown(
+    client, console, conn, world, schedule, *, path, action, table
+):
+    await world.enqueue()
+    operation = await client.submit_batch_operation("cancel", {}, {"queue": "default"})
+    await client.pause_batch_operation(operation["id"])
+    await client.pause_queue("default")
+    await client.pause_cron_job("digest")
+    await client.pause_release("v1", allow_unknown=True)
+    page = await console.get(path.format(**operation))
+    console.client.headers["Referer"] = str(page.response.url)
+    again = f"UPDATE awa.{table} SET paused_at = now(), paused_by = 'ada'"
+    refused = await refused_after_commit(conn, again, console.send(page, action, 409))
+    assert refused.says("paused again in the meantime, by ada")
+    pauses = f"SELECT count(paused_at) FROM awa.{table}"
+    assert await value(conn, pauses) == (1,)
+    await console.send(refused, action)
+    assert await value(conn, pauses) == (0,)
+
+
+async def test_unfreezing_ends_only_the_freeze_that_was_shown(client, console):
+    await client.hold_batch_operations()
+    page = await console.get("/operations")
+    await client.release_batch_operations()
+    await client.hold_batch_operations(reason="a second incident")
+    refused = await console.send(page, "/operations/release", 409)
+    assert refused.one(role="alert").text.count("a second incident") == 1
+    await console.send(refused, "/operations/release")
+
+
+@pytest.mark.parametrize(
+    ("action", "name", "first", "second"),
+    [
+        ("/priority", "priority", "1", "4"),
+        ("/move", "queue", "urgent", "slow"),
+        ("/reschedule", "run_at", "2h", "5m"),
+    ],
+)
+async def test_a_job_keeps_the_change_of_a_colleague(
+    console, world, *, action, name, first, second
+):
+    (job_id,) = await world.enqueue()
+    page = await console.get(f"/jobs/{job_id}")
+    await console.send(page, action, **{name: first})
+    changed = (await world.job(job_id))[name]
+    refused = await console.send(page, action, 409, **{name: second})
+    assert refused.says("Nothing was saved")
+    assert (await world.job(job_id))[name] == changed
+    if name == "priority":
+        assert refused.one("option", selected="").text == second
+    else:
+        assert refused.form(action).fields[name] == second
+    await console.send(refused, action, **{name: second})
+    assert (await world.job(job_id))[name] != changed
 
 
 def test_enter_never_chooses_between_the_buttons_of_a_form():
@@ -234,4 +339,33 @@ async def test_removing_a_schedule_asks_and_is_recorded(client, console, conn, s
     assert (event["actor"], event["reason"]) == ("local", "unused")
     assert event["description"].endswith("0 7 * * * (UTC), kind digest, queue mail")
     assert event["details"].keys() >= {"missed", "jitter_s", "start_at", "end_at"}
+    assert event["details"]["job"]["args"]["to"] == "ada@example.org"
+    assert "hunter2" not in str(await value(conn, "SELECT array_agg(details) FROM awa.events"))
+    assert (await console.get("/timeline")).says("ada@example.org")
+
+
+@pytest.mark.parametrize("order", ["erased after", "erased before", "removed by a program"])
+async def test_a_removed_schedule_keeps_no_erased_value(
+    client, console, conn, pool, schedule, *, order
+):
+    runner = await new_runner(conn, pool)
+    where = {"args_contains": {"to": "ada@example.org"}}
+    if order == "erased before":
+        await operate(conn, runner, "erase", {}, where)
+    if order == "removed by a program":
+        await client.remove_cron_job("digest")
+    else:
+        await console.send(await console.get("/cron/remove", name="digest"), "/cron/remove")
+    if order == "erased after":
+        assert (await operate(conn, runner, "erase", {}, where))["remains"] == {}
+    (event,) = await client.list_events(action="schedule.removed")
     assert "ada@" not in str(event)
+
+
+async def test_a_second_end_of_a_rule_is_refused(client, console, conn, world):
+    await world.enqueue(kind="mail")
+    rule = await client.create_rule("hold", {}, filter={"kind": "mail"})
+    page = await console.get(f"/rules/{rule['id']}")
+    await console.send(page, "/end", spread="10m")
+    assert (await console.send(page, "/end", 409, spread="1h")).says("has already ended")
+    assert await value(conn, "SELECT release_gap_s FROM awa.rules") == (600,)

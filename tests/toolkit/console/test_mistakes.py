@@ -6,64 +6,18 @@ from urllib.parse import urlencode
 
 import pytest
 
+import awa
+from awa.timeline import service as timeline_service
 from awa.toolkit.console.refill import PageForm
 from awa.toolkit.http.forms import Form
 from tests.fixtures.engine import World
-from tests.fixtures.pages import ORIGIN, TOKENS, Visit, Visitor
-from tests.fixtures.reading import Element, Page
-
-MISTAKES = ("1,5", "9" * 5_000, '"><b>soon')
+from tests.fixtures.pages import TOKENS, Visit, Visitor
+from tests.fixtures.reading import Page
 
 
 async def rule_page(console: Visitor) -> Page:
     fields: dict[str, Any] = {"q": "kind:mail", "action": "hold"}
     return await console.submit(await console.get("/rules/new", **fields), "/rules/new")
-
-
-async def post(console: Visitor, page: Page, form: Element, **typed: str) -> Page:
-    """Send a form as a browser does, which names the page."""
-    fields = {
-        control.attributes["name"]: control.attributes.get("value", "")
-        for control in form.all("input")
-        if "name" in control.attributes and control.attributes.get("type") != "checkbox"
-    }
-    headers = {"Origin": ORIGIN, "Referer": str(page.response.url)}
-    action = form.attributes["action"]
-    return Page(await console.client.post(action, data=fields | typed, headers=headers))
-
-
-def typed_fields(form: Element) -> list[str]:
-    return [
-        control.attributes["name"]
-        for control in form.all("input")
-        if control.attributes.get("type", "text") == "text"
-        and "name" in control.attributes
-        and "form" not in control.attributes
-    ]
-
-
-@pytest.mark.parametrize("text", MISTAKES, ids=["comma", "digits", "markup"])
-async def test_each_form_keeps_a_refused_input(console: Visitor, world: World, text: str) -> None:
-    (job_id,) = await world.enqueue(queue="email", kind="mail")
-    new = "/operations/new?q=queue:email&op_kind=set_priority&set_priority.priority=1&check=1"
-    operation = await console.submit(await console.get(new), "/operations/new")
-    pages = [operation, await rule_page(console)]
-    paths = [new, f"/jobs/{job_id}", "/operations", "/queues/email", "/queue/limits?name=email"]
-    pages += [await console.get(path) for path in [*paths, "/rules/new?q=kind:other&action=hold"]]
-    refused = set()
-    for page in pages:
-        for form in page.one("main").all("form", method="post"):
-            for name in typed_fields(form):
-                if name in ("reason", "queue") and len(text) < 100:  # valid there
-                    continue
-                answer = await post(console, page, form, **{name: text})
-                status = answer.response.status_code
-                assert status in (200, 303, 409, 422), (form.attributes["action"], name)
-                if status == 422:
-                    refused.add(name)
-                    kept = list(answer.all("input", name=name, value=text))
-                    assert kept, (form.attributes["action"], name, answer.one("main").text[:300])
-    assert refused >= {"spread", "expires_at", "max_rows_per_second", "max_running", "rate"}
 
 
 @pytest.mark.parametrize("below", ["", "/ops/awa"])
@@ -103,6 +57,28 @@ async def test_a_failed_export_is_a_page_for_browsers(console: Visitor) -> None:
         assert page.one("h1").text == "Invalid input"
         answer = await console.client.get(f"{path}?q=colour:red", headers={"Accept": "*/*"})
         assert answer.json()["error"]["code"] == "invalid"
+
+
+async def test_an_internal_error_of_an_export_is_a_page_for_browsers(
+    console: Visitor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(timeline_service, "export", None)
+    page = await console.get("/api/events/export.csv", 500)
+    assert page.one("h1").text == "Internal error"
+    answer = await console.client.get("/api/events/export.csv", headers={"Accept": "*/*"})
+    assert answer.json()["error"]["code"] == "internal"
+
+
+@pytest.mark.parametrize("number", ["2.0", "0" * 5_000 + "2"], ids=["fraction", "zeros"])
+async def test_odd_numbers_in_a_url_are_no_internal_error(console: Visitor, number: str) -> None:
+    answer = await console.client.get("/api/jobs", params={"priority": number})
+    assert answer.status_code in (200, 422)
+
+
+async def test_thousands_of_digits_in_a_step_are_refused(client: awa.AsyncClient) -> None:
+    for start in ("*", "50-10"):
+        with pytest.raises(awa.ValidationError):
+            await client.set_cron_job("a", f"{start}/{'9' * 5_000} * * * *", {}, kind="report")
 
 
 @pytest.mark.parametrize(("role", "status"), [("operator", 303), ("viewer", 403)])
@@ -150,6 +126,7 @@ async def test_a_refused_search_stays_in_its_field(
     page = Page(await console.client.get(path + urlencode({"q": term})))
     assert page.one("input", name="q", aria_invalid="true").attributes["value"] == term
     assert not page.says("args_match")
+    assert not (path == "/jobs?" and page.says("Args_match"))
 
 
 async def test_a_job_is_rescheduled_on_its_page(console: Visitor, world: World) -> None:

@@ -162,7 +162,7 @@ def create_app(
     openapi.describe(app)
     if isinstance(database, Mapping):
         app.add_middleware(SelectDatabase, frozenset(database))
-    app.add_middleware(OuterMiddleware)
+    app.add_middleware(OuterMiddleware, None if callbacks_only else _on_error)
     return app
 
 

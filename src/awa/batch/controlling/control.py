@@ -29,6 +29,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.engine.working import runtimes
 from awa.core.errors import Conflict, DatabaseError
 from awa.core.logs import Log
+from awa.core.units.formatting import exact_time
 
 log = Log("awa.operations")
 
@@ -189,8 +190,9 @@ async def release_all(conn: Connection, **author: Unpack[Author]) -> Hold:
 async def _held_already(conn: Connection) -> Conflict:
     hold = await present_hold(conn)
     reason = f": “{hold['reason']}”" if hold["reason"] else ""
+    since = f" since {exact_time(hold['held_at'])}" if hold["held_at"] else ""
     return Conflict(
-        f"operations are already frozen, by {hold['held_by']} since {hold['held_at']}{reason}",
+        f"operations are already frozen, by {hold['held_by']}{since}{reason}",
         hint="unfreeze them with: awa bulk unfreeze",
         details={name: None if value is None else str(value) for name, value in hold.items()},
     )

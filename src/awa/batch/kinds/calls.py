@@ -5,6 +5,7 @@ arguments and types, but never a value.
 """
 
 import json
+import re
 from collections import defaultdict
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -32,6 +33,7 @@ SAMPLE: Final = {"sample_jobs": 1_000, "sample_bytes": 1_000_000}
 WARNINGS_MAX_COUNT: Final = 8
 NAME_MAX_CHARS: Final = 100
 
+_INDEX: Final = re.compile(r"[0-9]{1,19}")
 _ABSENT: Final = object()
 _JSON_TYPES: Final[dict[type, str]] = {
     type(None): "null",
@@ -360,7 +362,7 @@ def _at(value: Any, path: Path) -> Any:
     for name in path:
         if isinstance(value, dict):
             value = value.get(name, _ABSENT)
-        elif isinstance(value, list) and name.isdecimal() and int(name) < len(value):
+        elif isinstance(value, list) and _INDEX.fullmatch(name) and int(name) < len(value):
             value = value[int(name)]
         else:
             return _ABSENT

@@ -1,6 +1,9 @@
 """The console pages of one operation, and of the list."""
 
 import re
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import Any, Final
 from uuid import UUID
 
@@ -11,12 +14,14 @@ from awa.batch.api.models import OperationChange
 from awa.batch.api.operations import (
     approve_operation,
     change_operation,
+    check_may_continue,
     hold_operations,
     reject_operation,
-    release_operations,
 )
+from awa.batch.controlling.control import Author
 from awa.batch.gates import approval, trial
 from awa.batch.kinds.base import KINDS, Kind
+from awa.batch.operation import operation_changes
 from awa.batch.pages.check import Snippet, continuation_commands, submit_commands, undo_commands
 from awa.batch.pages.form import read_pace
 from awa.batch.pages.next_steps import (
@@ -25,25 +30,27 @@ from awa.batch.pages.next_steps import (
     rule_for_arrivals,
     why_not_continue,
 )
-from awa.batch.records import arrivals, chains, held_jobs, repairs, taken, undo_period
+from awa.batch.records import arrivals, chains, held_jobs, read, repairs, taken, undo_period
 from awa.batch.records.parts import as_known
 from awa.batch.rows import Hold, Item, Operation
 from awa.batch.undoing.undo import why_not_undoable
 from awa.batch.watching import statuses, unmatched_values
 from awa.batch.watching.progress import OperationStatus
 from awa.core.checks import check_reason
-from awa.core.errors import Conflict, TooSlow, ValidationError
+from awa.core.db import run
+from awa.core.db.run import Connection
+from awa.core.errors import NotFound, TooSlow, ValidationError
 from awa.core.query.filter import JobFilter
 from awa.core.query.listed import with_named_ids
 from awa.core.query.searching import search_text
 from awa.toolkit.console.failures import example_error
 from awa.toolkit.console.pages import PageRoute, go
 from awa.toolkit.console.render import render
-from awa.toolkit.console.shown import as_texts, edited, refuse_overwriting
+from awa.toolkit.console.shown import as_texts, edited, refuse_another_pause, refuse_overwriting
 from awa.toolkit.console.sorting import page_rows
-from awa.toolkit.fleet import Target
+from awa.toolkit.fleet import Target, each
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import served
+from awa.toolkit.http.context import actor_of, served
 from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.forms import read_form
 from awa.toolkit.http.openapi import ReasonBody
@@ -100,6 +107,8 @@ async def active_operations(
 
 
 ITEMS_PAGE_ROWS: Final = 25
+# An operation without items takes the label of its cause from a large sample of failures.
+_CAUSE_MAX_AGE_S: Final = 30.0
 _RUNTIME: Final = re.compile("runtime [0-9a-f-]{36}")
 
 
@@ -137,15 +146,10 @@ async def operation(
         "item_reason": reason or None,
         **wording.TEMPLATE_FUNCTIONS,
     }
-    if part is not None:
-        return render(request, "batch/operation/parts.html", **context)
-    return render(
-        request,
-        "batch/operation.html",
-        **context,
-        **await _description(request, context["operation"], items),
-        commands=_commands(request, context["operation"]),
-    )
+    context |= await _description(request, context["operation"], items)
+    context["commands"] = _commands(request, context["operation"])
+    template = "batch/operation.html" if part is None else "batch/operation/parts.html"
+    return render(request, template, **context)
 
 
 async def _live(request: Request, target: Target, operation_id: str) -> dict[str, Any]:
@@ -203,9 +207,12 @@ async def _redone(target: Target, undo_id: UUID | str) -> int:
 async def _since(target: Target, operation: Operation) -> dict[str, Any]:
     try:
         fates = await service.fates(target, operation, repairs.unretried_fate(operation))
-        return {"since": fates, "since_slow": None}
     except TooSlow as error:
         return {"since": None, "since_slow": error}
+    params = {"queues": fates.paused}
+    found = await each(target, lambda conn: run.rows(conn, "records/pauses", params))
+    pauses = [row for rows in found.values() for row in rows]
+    return {"since": fates, "since_slow": None, "pauses": pauses}
 
 
 def _commands(request: Request, operation: Operation) -> list[Snippet]:
@@ -231,12 +238,16 @@ async def _description(request: Request, operation: Operation, items: list[Item]
             "filter_text": None,
             "result": "",
         }
+
+    async def read_error() -> str | None:
+        async with target_of(request) as target:
+            job_ids = [item["job_id"] for item in items[:ITEMS_PAGE_ROWS]]
+            return await example_error(target, job_filter, job_ids)
+
     error = None
     if job_filter.error_fingerprint:
-        async with target_of(request) as target:
-            error = await example_error(
-                target, job_filter, [item["job_id"] for item in items[:ITEMS_PAGE_ROWS]]
-            )
+        key = ("cause of operation", operation["id"], bool(items))
+        error = await served(request).recent.get(key, _CAUSE_MAX_AGE_S, read_error)
     return {
         "filter_shown": shown_filter,
         "filter_words": search_text.sentence(job_filter, error),
@@ -264,7 +275,12 @@ async def hold(request: Request) -> Response:
 @needs(Right.CHANGE)
 async def release(request: Request) -> Response:
     """Release all operations."""
-    await release_operations(request, ReasonBody(reason=await _reason(request)))
+    form = await read_form(request)
+    async with target_of(request, Use.URGENT) as target:
+        held = await service.present_hold(target)
+        pause = {"paused_at": held["held_at"], "paused_by": held["held_by"]}
+        refuse_another_pause(form, pause | {"paused_reason": held["reason"]})
+        await service.release_all(target, **await _author(request))
     return go(request, "/operations", notice="Operations are no longer frozen.")
 
 
@@ -281,7 +297,9 @@ async def pause(request: Request, operation_id: str) -> Response:
 @needs(Right.CHANGE)
 async def resume(request: Request, operation_id: str) -> Response:
     """Resume a paused operation."""
-    after = await _change(request, operation_id, state="running")
+    check = partial(refuse_another_pause, await read_form(request))
+    async with _continuing(request, operation_id, check) as target:
+        after = await service.resume(target, operation_id, **await _author(request))
     return go(request, "/operations/{}", operation_id, notice=_RESUMED[after["state"]])
 
 
@@ -300,18 +318,18 @@ async def answer(request: Request, operation_id: str) -> Response:
 async def pace(request: Request, operation_id: str) -> Response:
     """Change the rate (empty: no limit) and the priority."""
     form = await read_form(request)
-    async with target_of(request, Use.URGENT) as target:
-        stored = await service.get(target, operation_id)
-    current = as_texts({name: value for name, value in stored.items() if name in _PACE_LABELS})
-    try:
-        refuse_overwriting(form, current, _PACE_LABELS)
-    except Conflict as refused:
-        return go(request, "/operations/{}", operation_id, notice=f"\n{refused.message}")
-    edits = edited(form, current)
+    edits = edited(form, _PACE_LABELS)
     changes = {name: value for name, value in read_pace(form).items() if name in edits}
     if not changes:
         return go(request, "/operations/{}", operation_id, notice="Nothing was changed.")
-    after = await _change(request, operation_id, **changes)
+
+    def check(stored: Operation) -> None:
+        current = as_texts({name: value for name, value in stored.items() if name in _PACE_LABELS})
+        refuse_overwriting(form, current, _PACE_LABELS)
+
+    async with _continuing(request, operation_id, check) as target:
+        author = await _author(request)
+        after = await service.change(target, operation_id, operation_changes(**changes), **author)
     notice = f"Changed: {wording.pace(after)}."
     return go(request, "/operations/{}", operation_id, notice=notice)
 
@@ -330,6 +348,27 @@ async def cancel(request: Request, operation_id: str) -> Response:
 async def _change(request: Request, operation_id: str, **changes: Any) -> Operation:
     body = OperationChange(**changes, reason=await _reason(request))
     return await change_operation(request, operation_id, body)
+
+
+@asynccontextmanager
+async def _continuing(
+    request: Request, operation_id: str, check: Callable[[Operation], None]
+) -> AsyncIterator[Target]:
+    """Yield the target of a change. Its transactions first lock the operation and check it."""
+    async with target_of(request, Use.URGENT) as target:
+        await check_may_continue(request, target, operation_id)
+        full_id = (await service.get(target, operation_id))["id"]
+
+    async def check_part(conn: Connection) -> None:
+        with suppress(NotFound):  # a database of a fleet may have no part
+            check(await read.hold(conn, full_id))
+
+    async with target_of(request, Use.URGENT, check_part) as target:
+        yield target
+
+
+async def _author(request: Request) -> Author:
+    return {"actor": actor_of(request).name, "reason": await _reason(request)}
 
 
 async def _reason(request: Request) -> str | None:

@@ -1,3 +1,10 @@
+-- name: pauses
+-- Returns when these queues were paused.
+-- index: queue_meta primary key
+-- params: queues
+SELECT m.queue, m.paused_at FROM awa.queue_meta m WHERE m.queue = ANY (%(queues)s)
+
+
 -- name: since
 -- Counts the jobs that an operation changed by what became of them, and failed ones by cause.
 -- index: batch_operation_items, deferred_jobs and finished_jobs primary keys

@@ -138,8 +138,9 @@ BEGIN
 END $$;
 
 -- Marks the operations and rules that contain a value of an erasure's filter, even if their jobs
--- are gone. Deletes these values from reports, and uploaded lists that no operation uses.
--- bound: the operations, their events and reports, the rules and the stored lists
+-- are gone. Deletes these values from reports, the jobs of removed schedules that have them, and
+-- uploaded lists that no operation uses.
+-- bound: the operations, their events and reports, the rules, the timeline and the stored lists
 CREATE OR REPLACE FUNCTION awa.erase_mentions(p_operation uuid) RETURNS void
 LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET enable_seqscan = on AS $$
 DECLARE
@@ -153,6 +154,15 @@ DECLARE
 BEGIN
     IF erased_texts = '{}' THEN RETURN; END IF;
     PERFORM awa.erase_rule_values(awa.rule_values_mentioning(erased_texts));
+    PERFORM set_config('awa.erasing', 'on', true);  -- see awa.refuse_change
+    UPDATE awa.events e SET details = e.details - 'job'
+     WHERE e.action = 'schedule.removed' AND EXISTS (
+           SELECT FROM jsonb_path_query(e.details -> 'job', 'strict $.**') v
+            WHERE jsonb_typeof(v) IN ('string', 'number')
+              AND (v #>> '{}' IN (SELECT unnest(erased_texts))
+                   OR cardinality(erased_texts) <= parts_max
+                      AND awa.text_mentions(v #>> '{}', erased_texts)));
+    PERFORM set_config('awa.erasing', '', true);
     DELETE FROM awa.unmatched_values u USING awa.batch_operations o
      WHERE o.id = u.operation_id AND o.filter ? 'args_in' AND o.id <> p_operation
        AND (u.value IN (SELECT unnest(erased_texts)) OR EXISTS (

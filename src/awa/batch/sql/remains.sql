@@ -214,7 +214,8 @@ LANGUAGE sql STABLE AS $$
     SELECT 'revocation', r.key, to_jsonb(r.key) FROM awa.celery_revoked r WHERE r.key LIKE '[%'
     UNION ALL
     SELECT 'event', e.id::text,
-           jsonb_build_array(e.reason, CASE WHEN e.action LIKE 'schedule.%' THEN e.subject END)
+           jsonb_build_array(e.reason, e.details -> 'job',
+                             CASE WHEN e.action LIKE 'schedule.%' THEN e.subject END)
       FROM awa.events e WHERE e.reason IS NOT NULL OR e.action LIKE 'schedule.%';
 $$;
 

@@ -48,6 +48,7 @@ from awa.core.job import Job
 from awa.core.options import check_task_timeout
 from awa.core.outcome import Backoff, DelayOf, check_backoff
 from awa.core.tasks.prepare import Draft
+from awa.core.units.numbers import whole_number
 
 T = TypeVar("T")
 
@@ -206,11 +207,11 @@ class AwaBackend(BaseTaskBackend):
         )
 
     def _job(self, result_id: str) -> Job[Any] | None:
-        if not (result_id.isascii() and result_id.isdigit() and 0 < int(result_id) <= JOB_ID_MAX):
+        job_id = whole_number(result_id) if result_id.isdecimal() else None
+        if job_id is None or not 0 < job_id <= JOB_ID_MAX:
             return None
         conn = bridged(connections[self.database], blocking=True)
         eager = self._eager()
-        job_id = int(result_id)
         try:
             read = get_job(conn, job_id) if eager is None else eager.get_job(job_id)
             return cast("Job[Any]", at_once(read))

@@ -121,6 +121,7 @@ RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     removed awa.cron_jobs;
+    job jsonb := awa.readable_args(nullif(current_setting('awa.removed_job', true), '')::json);
 BEGIN
     PERFORM awa.require_read_committed();
     -- A worker that is starting has the lock until its declaration is stored.
@@ -131,13 +132,21 @@ BEGIN
     RETURNING c.* INTO removed;
     IF NOT FOUND THEN RETURN false; END IF;
     DELETE FROM awa.cron_declarations d WHERE d.name = p_name;
-    -- The timeline has no personal data, so the arguments, tags, metadata and keys are left out.
+    -- The job may have personal data. Only the console records it, because other callers get it
+    -- back. It is left out if an erasure has reported the schedule, or may have.
+    IF job IS NOT NULL AND EXISTS (
+           SELECT FROM awa.batch_operations o, LATERAL (SELECT o.remains -> 'schedule') r(found)
+            WHERE r.found -> 'names' ?| ARRAY[p_name, '(erased)']
+               OR (r.found ->> 'count')::int > jsonb_array_length(r.found -> 'names')) THEN
+        job := NULL;
+    END IF;
     PERFORM awa.add_event(
         'schedule.removed', p_name, ARRAY[coalesce(removed.options ->> 'queue', 'default')],
         awa.only_keys(to_jsonb(removed),
                       '{app,cron_expr,every_s,timezone,missed,jitter_s,start_at,end_at}')
         || '{"queue": "default"}'
-        || awa.only_keys(removed.options, '{kind,queue,priority,max_attempts}'),
+        || awa.only_keys(removed.options, '{kind,queue,priority,max_attempts}')
+        || CASE WHEN job IS NULL THEN '{}' ELSE jsonb_build_object('job', job) END,
         p_actor, p_reason);
     RETURN true;
 END $$;

@@ -21,6 +21,7 @@ from pydantic import (
     StrictFloat,
     StrictInt,
     StrictStr,
+    TypeAdapter,
     create_model,
     model_validator,
 )
@@ -276,6 +277,7 @@ def _hint(schema: Mapping[str, Any]) -> Any:
     return Annotated[int | None, Query(ge=value.get("minimum"), le=value.get("maximum"))]
 
 
+_INTEGER: Final = TypeAdapter(int)  # as FastAPI has checked the parameter
 _IN_URL: Final = {
     name: _hint(schema)
     for name, schema in JobFilter.model_json_schema()["properties"].items()
@@ -318,7 +320,7 @@ async def from_query(request: Request, target: Target) -> JobFilter:
 def _simple(query: Mapping[str, str]) -> dict[str, Any]:
     """Return the parameters that are fields of the filter."""
     return {
-        name: query[name] if hint is Text else int(query[name])
+        name: query[name] if hint is Text else _INTEGER.validate_python(query[name])
         for name, hint in _IN_URL.items()
         if name in query
     }

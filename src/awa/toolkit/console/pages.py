@@ -11,7 +11,7 @@ from fastapi.responses import RedirectResponse
 from fastapi.routing import APIRoute
 from starlette.requests import ClientDisconnect
 
-from awa.core.errors import Unauthorized, ValidationError
+from awa.core.errors import Conflict, NotFound, Unauthorized, ValidationError
 from awa.core.units.numbers import whole_number
 from awa.toolkit.console import render as console
 from awa.toolkit.console.context import form_page_url, url_for
@@ -65,8 +65,8 @@ class PageRoute(APIRoute):
             try:
                 with filtering_as_caller(request):
                     return await handle(request)
-            except ValidationError as mistake:
-                if request.method == "POST" and (page := await back_to_form(request, mistake)):
+            except (ValidationError, Conflict, NotFound) as refusal:
+                if request.method == "POST" and (page := await back_to_form(request, refusal)):
                     return page
                 raise
 

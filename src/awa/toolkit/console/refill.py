@@ -4,7 +4,7 @@ It works on the HTML, so that a form needs no code of its own for this.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from html.parser import HTMLParser
 from itertools import accumulate
 from typing import Final
@@ -12,6 +12,7 @@ from urllib.parse import unquote, urlsplit
 
 from markupsafe import Markup, escape
 
+from awa.toolkit.console.shown import PREFIX, shown
 from awa.toolkit.http.admission import CSRF_FIELD
 from awa.toolkit.http.forms import Form
 
@@ -64,13 +65,17 @@ class PageForm:
             if form.tag.get("method") == "post"
             and unquote(urlsplit(form.tag.get("action")).path) == action
         ]
-        if len(forms) > 1:
-            forms = [form for form in forms if form._has_hidden_fields_of(sent)]
-        return forms[0] if forms else None
+        same = [form for form in forms if form._has_subject_of(sent)]
+        # The hidden fields of a confirmation, such as its time, change with each load.
+        return next(iter(same), forms[0] if len(forms) == 1 else None)
 
-    def _has_hidden_fields_of(self, sent: Form) -> bool:
-        hidden = (tag for tag in self.controls if tag.get("type") == "hidden")
-        return all(tag.get("value") in sent.many(tag.get("name")) for tag in hidden)
+    def _has_subject_of(self, sent: Form) -> bool:
+        return all(
+            tag.get("value") in sent.many(name)
+            for tag in self.controls
+            if tag.get("type") == "hidden"
+            and not (name := tag.get("name")).startswith((PREFIX, CSRF_FIELD))
+        )
 
     def field_for(self, name: str) -> str:
         """Return the visible field that an error is about, such as `rate` for `spec.rate_limit`.
@@ -102,6 +107,18 @@ class PageForm:
         ) + "".join(_MESSAGE.format("problem", text) for text in unplaced.values())
         options = (option for control in self.controls for option in control.options)
         return self._with([self.tag, *{*self.folds}, *self.controls, *options])
+
+    def with_edits(self, sent: Form) -> str:
+        """Return the page with what the user has changed. All else stays as it is stored now."""
+        if not self._has_subject_of(sent):
+            return self.page
+        edits = [
+            control
+            for control in self.controls
+            if control.get("type") != "hidden"
+            and "".join(sent.many(name := control.get("name"))) != (shown(sent, name) or "")
+        ]
+        return replace(self, controls=edits).refilled(sent, {}, {}) if edits else self.page
 
     def _with(self, tags: list[_Tag]) -> str:
         edits = []

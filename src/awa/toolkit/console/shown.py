@@ -4,11 +4,12 @@ The macro `ui.shown` sends the values of the page along. A field that comes with
 script, always counts as edited.
 """
 
-from collections.abc import Mapping
-from typing import Final
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
 
 from awa.core.errors import Conflict
 from awa.toolkit.http.forms import Form
+from awa.toolkit.pauses import pause_words
 
 PREFIX: Final = "shown."
 
@@ -26,20 +27,37 @@ def as_texts(values: Mapping[str, object]) -> dict[str, str]:
     }
 
 
-def edited(form: Form, current: Mapping[str, str]) -> dict[str, str]:
-    """Return the texts of those fields of `current` that differ from what the page showed."""
-    texts = {name: form.get(name).strip() for name in current}
+def edited(form: Form, names: Iterable[str]) -> dict[str, str]:
+    """Return the texts of those fields that differ from what the page showed."""
+    texts = {name: form.get(name).strip() for name in names}
     return {name: text for name, text in texts.items() if text != shown(form, name)}
 
 
 def refuse_overwriting(form: Form, current: Mapping[str, str], labels: Mapping[str, str]) -> None:
     """Raise Conflict if somebody else has given an edited field another value meanwhile."""
+    names = [name for name, text in edited(form, current).items() if text != current[name]]
+    refuse_changes(form, {name: current[name] for name in names}, labels)
+
+
+def refuse_changes(form: Form, current: Mapping[str, str], labels: Mapping[str, str]) -> None:
+    """Raise Conflict if a value is no longer the one that the page showed."""
     changes = [
-        f"“{labels[name]}” from {shown(form, name) or 'none'} to {current[name] or 'none'}"
-        for name, text in edited(form, current).items()
-        if shown(form, name) is not None and current[name] not in (shown(form, name), text)
+        f"“{labels[name]}” from {shown(form, name) or 'none'} to {text or 'none'}"
+        for name, text in current.items()
+        if shown(form, name) not in (None, text)
     ]
     if changes:
         raise Conflict(
-            f"Nothing was saved. Somebody has changed {' and '.join(changes)} meanwhile."
+            f"Nothing was saved, because of a change in the meantime: {' and '.join(changes)}."
+        )
+
+
+def refuse_another_pause(form: Form, row: Mapping[str, Any] | None) -> None:
+    """Raise Conflict if a row has a pause that the page didn't show. See `ui.resume_button`."""
+    times = shown(form, "pauses")
+    if times is None or row is None or row["paused_at"] is None:
+        return
+    if str(row["paused_at"].timestamp()) not in times.split():
+        raise Conflict(
+            f"It was paused again in the meantime, {pause_words(row)}. That pause still applies."
         )

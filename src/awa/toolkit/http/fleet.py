@@ -35,6 +35,7 @@ UNAVAILABLE: Final = "the database is not available"
 OUTDATED: Final = "the schema is not up to date"
 
 Begin = Callable[[ServerContext], AbstractAsyncContextManager[Connection]]
+Check = Callable[[Connection], Awaitable[None]]
 
 log = Log("awa.api")
 
@@ -55,15 +56,24 @@ class RequestTarget(dict[str, Borrow]):
         await self._held.__aexit__(*error)
 
 
-def target_of(request: Request, use: Use = Use.READ) -> RequestTarget:
+def target_of(request: Request, use: Use = Use.READ, check: Check | None = None) -> RequestTarget:
     """Return the target for a service: the whole fleet, or the only database of the request.
 
-    `use` is READ or SEARCH as for `reading`, and CHANGE or URGENT as for `changing`.
+    `use` is READ or SEARCH as for `reading`, and CHANGE or URGENT as for `changing`. Each
+    transaction begins with `check`, which can lock a row and refuse the change.
     """
     begin: Begin = partial(reading, request, search=use is Use.SEARCH)
     if use in (Use.CHANGE, Use.URGENT):
         begin = partial(changing, request, urgent=use is Use.URGENT)
-    return databases_of(served(request), begin, unreachable(request))
+
+    @asynccontextmanager
+    async def checked(member: ServerContext) -> AsyncIterator[Connection]:
+        async with begin(member) as conn:
+            if check:
+                await check(conn)
+            yield conn
+
+    return databases_of(served(request), checked, unreachable(request))
 
 
 def unreachable(request: Request) -> dict[str, str]:

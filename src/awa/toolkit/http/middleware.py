@@ -6,9 +6,11 @@ may contain secrets.
 
 import logging
 import time
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
-from starlette.requests import ClientDisconnect, HTTPConnection
+from starlette.requests import ClientDisconnect, HTTPConnection, Request
+from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from awa.core.logs import Log
@@ -36,12 +38,15 @@ _HEADERS = [
 # Frequent requests that would hide all others.
 _QUIET = frozenset({"/healthz", "/readyz", "/metrics"})
 
+OnError = Callable[[Request, Exception], Awaitable[Response]]
+
 
 class OuterMiddleware:
     """The outermost middleware of the app."""
 
-    def __init__(self, app: ASGIApp) -> None:
+    def __init__(self, app: ASGIApp, on_error: OnError | None) -> None:
         self.app = app
+        self._on_error = on_error
         self._log_limit = LogLimit(LOG_MAX_LINES_PER_MINUTE)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -79,7 +84,11 @@ class OuterMiddleware:
                 # Part of the response was sent, so only closing the connection shows the error.
                 raise
             with suppress(ClientDisconnect):
-                await errors.of_unexpected(error)(scope, receive, send_with_headers)
+                if self._on_error:
+                    response = await self._on_error(Request(scope), error)
+                else:
+                    response = errors.of_unexpected(error)
+                await response(scope, receive, send_with_headers)
         finally:
             _note(scope, status, time.perf_counter() - began, self._log_limit)
 

@@ -170,6 +170,7 @@ class Live {
       if (!hasInput()) location.reload();
       throw new Refusal("Updates need a new sign-in.");
     }
+    if (answer.status === 404) throw new Refusal("What it shows no longer exists.");
     if (!answer.ok) throw new Refusal(`The server responded with status ${answer.status}.`);
     return fresh;
   }

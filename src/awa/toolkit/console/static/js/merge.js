@@ -25,7 +25,7 @@ const isEdited = (field) => {
 
 // The server returns the input of a refused form as the defaults of its fields. See mistakes.py.
 const isTyped = (form) =>
-  form.matches("[data-refused], :has([name=form_page])") || $$(FIELDS, form).some(isEdited);
+  form.matches("[data-refused], [data-kept]") || $$(FIELDS, form).some(isEdited);
 const typedForms = (node) => within("form", node).filter(isTyped);
 export const hasInput = () => typedForms(document.body).length > 0;
 
@@ -174,6 +174,9 @@ export const merge = (element, fresh) => {
 // Updates don't repeat the answer to a form: its result, or why it was refused and what was typed.
 export const keepAnswer = () => {
   for (const notice of $$("main > .notice[role=status]")) notice.dataset.kept = "";
+  // The address is the form's action, but the page's other forms have to name the page.
+  const address = $("main > [data-address]")?.dataset.address;
+  if (address) history.replaceState(null, "", address);
   const action = $("main[data-answer]")?.dataset.answer;
   if (!action) return;
   for (const notice of $$("main .notice.error")) notice.dataset.kept = "";
