@@ -13,7 +13,7 @@ from awa.batch.previewing.preview import preview
 from awa.batch.records.follow_ups import FollowUp
 from awa.batch.submitting.submit import submit
 from awa.core.query.filter import JobFilter
-from awa.core.query.searching import search
+from awa.core.query.searching import narrowing, search
 from awa.core.query.searching.search_words import WORDS
 from awa.dead_letters import service as dead_letters
 from tests.batch.kinds.states import end
@@ -53,6 +53,27 @@ async def test_list_keeps_each_term_of_the_search(console, path):
             assert page.says(f"The list replaces {term}")
         else:
             assert search_of(page) == f"{term} {'arg:invoice=7,8' if path else 'id:7,8'}"
+
+
+@pytest.mark.parametrize(("text", "value"), [("acme", "acme"), ("17", 17), ("true", True)])
+async def test_refusal_of_a_second_list_names_an_equivalent_term(
+    conn, client, console, text, value
+):
+    (own,) = await add_jobs(conn, 1, args={"tenant": value, "customer": 7})
+    await add_jobs(conn, 1, args={"tenant": "globex", "customer": 7})
+    term = narrowing.as_match("tenant", [text])
+    page = await with_list(console, f"arg:tenant={text}", 422, arg="customer")
+    assert page.says(f"replace arg:tenant={text} with {term}")
+    page = await with_list(console, term, arg="customer")
+    assert [job.id for job in await client.list_jobs(search_of(page))] == [own]
+
+
+async def test_update_of_an_operation_has_the_commands_with_its_new_pace(conn, client, console):
+    await add_jobs(conn, 1)
+    operation = await submit(conn, "cancel", WORK, {}, max_rows_per_second=7)
+    await client.change_batch_operation(operation["id"], max_rows_per_second=20)
+    update = await console.get(f"/operations/{operation['id']}", part="live")
+    assert "--max-rows-per-second 20" in update.one(data_part="meaning").text
 
 
 async def test_list_of_ids_changes_only_the_jobs_of_the_search(conn, runner, client, console):

@@ -70,7 +70,7 @@ async def pause(
     reason: str | None = None,
     *,
     allow_unknown: bool = False,
-    stale_after_s: float | None = None,
+    stale_after_s: float,
 ) -> Release:
     """Stop the workers of a release from claiming.
 
@@ -99,7 +99,7 @@ async def pause(
 
 
 async def resume(
-    target: Target, release: str, reason: str | None = None, *, stale_after_s: float | None = None
+    target: Target, release: str, reason: str | None = None, *, stale_after_s: float
 ) -> Release:
     """Let the workers of a release claim again. Raises NotFound."""
     check_release(release)
@@ -132,7 +132,7 @@ async def _require(target: Target, release: str) -> None:
         )
 
 
-async def _read(conn: Connection, release: str, stale_after_s: float | None) -> Row:
+async def _read(conn: Connection, release: str, stale_after_s: float) -> Row:
     params = {"release": release, "max_rows": 1, "stale_s": stale_after_s}
     row = await run.row(conn, "releases/list", params)
     if row is None:

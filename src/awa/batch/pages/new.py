@@ -36,6 +36,7 @@ from awa.core.units.formatting import STATES, ZERO, Count, total
 from awa.core.warning_codes import Code, without
 from awa.toolkit.console.context import url_for
 from awa.toolkit.console.failures import example_error
+from awa.toolkit.console.mistakes import without_field_names
 from awa.toolkit.console.pages import PageRoute, go, go_to
 from awa.toolkit.console.render import render
 from awa.toolkit.fleet import Target
@@ -239,7 +240,7 @@ def _field_problem(spec: Kind, job_filter: JobFilter, error: ValidationError) ->
     ]:
         hint = f"; {error.hint}" if error.hint else ""
         return {f"{spec.name}.{refused.field}": refused.message + hint for refused in spec_problems}
-    return {"q": ". ".join(filter(None, [error.message, error.hint]))}
+    return {"q": without_field_names(error)}
 
 
 async def _check(request: Request, target: Target, spec: Kind, job_filter: JobFilter) -> Check:
@@ -336,7 +337,7 @@ async def _which(target: Target, operation: OperationForm) -> dict[str, Any]:
         except TooSlow as error:
             slow = error
         except ValidationError as error:
-            operation.problems["q"] = str(error)
+            operation.problems["q"] = without_field_names(error)
     return {
         "form": operation,
         "which": counts,
