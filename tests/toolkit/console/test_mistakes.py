@@ -125,8 +125,7 @@ async def test_a_refused_search_stays_in_its_field(
     await world.enqueue()
     page = Page(await console.client.get(path + urlencode({"q": term})))
     assert page.one("input", name="q", aria_invalid="true").attributes["value"] == term
-    assert not page.says("args_match")
-    assert not (path == "/jobs?" and page.says("Args_match"))
+    assert "args_match" not in page.text.lower()
 
 
 async def test_a_job_is_rescheduled_on_its_page(console: Visitor, world: World) -> None:
