@@ -1,14 +1,13 @@
 """Read the forms of pages, with the same limits and checks as JSON bodies."""
 
 import asyncio
-import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import partial
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 from typing import TypeVar
 from urllib.parse import parse_qsl
 
 from fastapi import Request
 from starlette.exceptions import HTTPException
+from starlette.formparsers import MultiPartException, MultiPartParser
 
 from awa.core.errors import invalid_field
 from awa.core.query.redaction.marks import refuse_marks
@@ -75,10 +74,6 @@ FORM_MAX_BYTES = 1024 * 1024
 FORM_MAX_FIELDS = 5_000
 UPLOAD_MAX_BYTES = 32 * 1024 * 1024
 _MULTIPART = "multipart/form-data"
-_BOUNDARY = re.compile(r'boundary="?([^";]{1,70})')
-_PART = re.compile(
-    rb'content-disposition: *form-data; *name="([^"]*)"(?:; *filename="([^"]*)")?', re.I
-)
 _FORM = "application/x-www-form-urlencoded"
 _ANY_FORM = frozenset({_FORM, _MULTIPART, "text/plain"})
 
@@ -139,9 +134,7 @@ def takes_files(endpoint: T) -> T:
 
 async def _read(request: Request) -> Form:
     if media_type(request) == _MULTIPART and hasattr(request.scope.get("endpoint"), "takes_files"):
-        boundary = _BOUNDARY.search(request.headers["content-type"])
-        body = await read_bounded(request, UPLOAD_MAX_BYTES)
-        return await parsed(request, body, partial(_parse_parts, boundary[1] if boundary else ""))
+        return await _parse_parts(request, await read_bounded(request, UPLOAD_MAX_BYTES))
     if media_type(request) != _FORM:
         raise HTTPException(415, f"the body must be a form: Content-Type: {_FORM}")
     return await parsed(request, await read_bounded(request, FORM_MAX_BYTES), _parse)
@@ -162,29 +155,26 @@ def _parse(body: bytes) -> Form:
     return _checked(pairs)
 
 
-def _parse_parts(boundary: str, body: bytes) -> Form:
-    """Parse multipart/form-data as browsers send it."""
-    _, *parts = (b"\r\n" + body).split(b"\r\n--" + boundary.encode(), FORM_MAX_FIELDS)
-    if not (boundary and parts and parts.pop().startswith(b"--")):
-        raise invalid_field("form", "is incomplete, or has too many fields")
-    pairs = []
-    files = {}
-    for part in parts:
-        head, _, content = part.partition(b"\r\n\r\n")
-        if (disposition := _PART.search(head)) is None:
-            raise invalid_field("form", "has a part without a name")
-        try:
-            if disposition[2] is None:
-                pairs.append((disposition[1].decode(), content.decode()))
-            elif disposition[2]:  # the name is empty if no file was chosen
-                files[disposition[1].decode()] = (
-                    disposition[2][:200].decode(errors="replace"),
-                    content,
-                )
-        except UnicodeDecodeError:
-            raise invalid_field("form", "is not UTF-8 text") from None
-    form = _checked(pairs)
-    form.files = files
+async def _parse_parts(request: Request, body: bytes) -> Form:
+    async def blocks() -> AsyncGenerator[bytes, None]:
+        for start in range(0, len(body), INLINE_MAX_BYTES):
+            yield body[start : start + INLINE_MAX_BYTES]
+            await asyncio.sleep(0)  # the loop may be the application's
+
+    if not body.endswith((b"--", b"--\r\n")):  # the parser would leave out the last part
+        raise invalid_field("form", "is incomplete")
+    parser = MultiPartParser(request.headers, blocks(), max_files=1, max_part_size=len(body))
+    parser.spool_max_size = len(body)  # a list may have personal data, which stays off the disk
+    try:
+        parts = (await parser.parse()).multi_items()
+    except MultiPartException as error:
+        raise invalid_field("form", error.message) from None
+    form = _checked([(name, part) for name, part in parts if isinstance(part, str)])
+    for name, part in parts:
+        if not isinstance(part, str):
+            with part.file as file:
+                if part.filename:  # it is empty if no file was chosen
+                    form.files[name] = (part.filename[:200], file.read())
     return form
 
 
