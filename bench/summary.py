@@ -7,30 +7,22 @@ from html import escape
 from bench.published import RELEASE_LINES, Published, PublishedFigure, markdown_table
 
 RANGE = re.compile(r"\((\S+) to (\S+)\)")
+# The table shows default options, and includes the worst loss against another queue.
 # The lines of a row have the same figure for Awa. Lines that weren't measured are left out.
 README_ROWS = {
     "Transactions a second that enqueue a job, 16 connections, commits of 5 ms": (
         "transactions-procrastinate",
         "transactions-pgqueuer",
     ),
+    "Backlog of 10 KB jobs, async handlers, server with lz4": ("real-async",),
     "Database CPU per job at 30 jobs/s, 1 worker, a day of history": (
         "traffic-cpu-day-procrastinate",
         "traffic-cpu-day-pgqueuer",
     ),
-    "Database CPU per job at 30 jobs/s, 4 workers": ("traffic-cpu-4-pgqueuer",),
-    "Database CPU per unique job at 30 jobs/s, 1 worker": ("options-unique",),
-    "Median time until a job starts, 4 workers": ("traffic-p50-4-pgqueuer",),
-    "Median time until a job starts at 300 jobs/s, 2 workers": ("traffic-p50-2-pgqueuer",),
-    "Backlog of 10 KB jobs, default settings, async handlers, server with lz4": ("real-async",),
-    "Backlog of 10 KB jobs, tuned, server with lz4": ("real-graphile",),
+    "p99 time until a job starts at 300 jobs/s, 2 workers with 50 slots": ("traffic-p99-2-pgqueuer",),
     "Cancel 100,000 jobs (Awa also records an undo)": ("cancel",),
-    "Time until a job behind 100,000 cancelled jobs starts (Awa with a hold)": (
-        "flood-cancel-held",
-    ),
-    "p99 time until another queue's job starts, during a move of a million jobs": ("move-pickup",),
+    "Time until a job behind 100,000 cancelled jobs starts": ("flood-cancel-held",),
 }
-# The reference of these lines is Awa under other conditions, and not another queue.
-OWN_REFERENCES = {"move-pickup"}
 # Each group has a bar for Awa, and one for the reference of each line.
 GROUPS = {
     "Throughput, 10 KB jobs, server with lz4": ("real-graphile", "real-pgqueuer"),
@@ -53,10 +45,7 @@ def readme_table(published: Published) -> str:
 def _cells(published: Published, keys: Sequence[str]) -> tuple[str, str]:
     """Return the cell of Awa and the cell of the other queues, for the lines of one row."""
     figure = published[keys[0]]
-    number, unit, *_ = figure.amount.split()
-    if keys[0] in OWN_REFERENCES:
-        baseline = f"{figure.reference.split()[0]} {unit} {RELEASE_LINES[keys[0]].reference}"
-        return f"{number} {unit} ({baseline})", "not measured"
+    unit = figure.amount.split()[1]
     cells = {"": figure.amount} | {
         RELEASE_LINES[key].reference: published[key].reference for key in keys
     }

@@ -106,12 +106,6 @@ def test_chart_and_readme_show_the_published_run(save, root):
     assert {readme.count(what) for what in summary.README_ROWS} == {1}
 
 
-def test_readme_compares_the_wait_during_a_move_with_awa_itself(save, root):
-    publish([save("a", 342)], root)
-    (row,) = re.findall(r".*move of a million jobs.*", (root / README).read_text())
-    assert row.endswith("| 342 units (100 units without the operation) | not measured |")
-
-
 def test_failed_row_leaves_no_figure_of_an_earlier_run(save, root, page):
     publish([save("a", 777), save("b", 333, failed=["cancel"])], root)
     assert "`make bench ROWS=cancel` measures further figures" in page.read_text()
@@ -154,14 +148,14 @@ def test_readme_has_a_bold_figure_only_if_the_ranges_are_apart(
 
 
 def test_readme_has_no_bold_figure_if_only_the_last_of_three_is_apart(save, root):
-    run = save("a", 50, ["traffic", "workers"])
+    run = save("a", 50, ["traffic", "busy-traffic"])
     document = json.loads(run.read_text())
     (line,) = (one for one in document["lines"] if one["line"] == "traffic-cpu-day-pgqueuer")
     line["figure"]["reference_samples"] = [60, 100, 100]
     run.write_text(json.dumps(document))
     publish([run], root)
     assert "a day of history | 50 units |" in (root / README).read_text()
-    assert "jobs/s, 4 workers | **50 units** |" in (root / README).read_text()
+    assert "with 50 slots | **50 units** |" in (root / README).read_text()
 
 
 def test_pages_agree_with_the_stored_figures():
