@@ -69,7 +69,7 @@ def test_every_reader_takes_utf_8_however_it_was_saved(how, name, save, monkeypa
 
 @pytest.mark.parametrize("encoding", NOT_UTF_8)
 def test_every_reader_refuses_other_encodings_with_the_same_error(encoding, save, monkeypatch):
-    path = save(("17\né\n" if encoding == "cp1252" else "17\n18\n").encode(encoding))
+    path = save(("é\n17\n" if encoding == "cp1252" else "17\n18\n").encode(encoding))
     monkeypatch.setenv("AWA_CONTEXT", path)
     for read in (
         lambda: jobs_in(path),
@@ -154,7 +154,7 @@ def test_objects_may_be_cut_anywhere_by_the_end_of_a_block(objects, indent, how)
 @pytest.mark.parametrize(
     ("content", "says"),
     [
-        (LINES.encode() + '{"kind": "é"}'.encode("cp1252"), "not UTF-8"),
+        (LINES.encode() + '{"kind": "é"}'.encode("cp1252"), "line 3 .* not UTF-8"),
         (LINES.encode() + '{"kind": "a"}'.encode("utf-16-le"), "not UTF-8"),
         (b"PK\x03\x04\x14\x00", "not UTF-8"),
         ('{"kind":\n"a"}1', "follows"),

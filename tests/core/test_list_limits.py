@@ -65,6 +65,11 @@ def test_limits_apply_to_the_unpacked_workbook(
         read_small(saved.getvalue())
 
 
+def test_errors_name_the_line_of_the_mistake() -> None:
+    assert "line 3 of orders.csv: it is not UTF-8" in refusal(b"17\n18\n\xe9\n")
+    assert "line 3 of orders.csv: it is not valid JSON, because" in refusal('[\n{"a": 1},\n{"a":')
+
+
 def test_rich_text_is_not_taken_for_a_list() -> None:
     assert "rich text" in refusal("{\\rtf1\\ansi\n17\\\n18}")
     assert read("17\n18") == ["17", "18"]

@@ -16,7 +16,7 @@ from awa.batch.previewing.preview import preview
 from awa.batch.records.parts import refuse_old_ids
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.formats.files import File
-from awa.core.lists.cells import UPLOAD_LIMITS
+from awa.core.lists.cells import TOO_LARGE_HINT, UPLOAD_LIMITS
 from awa.core.lists.list_files import ListReader
 from awa.core.lists.list_reading import Reading
 from awa.core.query.filter import JobFilter
@@ -39,6 +39,8 @@ router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
 class _UploadedFile(File):
     """A list from the form, whose options are fields instead of flags."""
+
+    size_hint = TOO_LARGE_HINT
 
     def option(self, name: str, value: str | int | None = None) -> str:
         field = f"the field “{name.capitalize()}”"
@@ -108,7 +110,7 @@ def _read(form: Form, searched: JobFilter | None) -> tuple[JobFilter, Reading]:
     if path is not None:
         path = JobFilter.parse({"args_in": {"path": path, "values": []}}).args_in["path"]
     choices.append(searched.near_matches if searched else None)
-    file = _UploadedFile(name, "file", name=name, data=data)
+    file = _UploadedFile(name, "file", name=f"the file {name}" if uploaded else name, data=data)
     listed = ListReader(file, path, *choices, limits=UPLOAD_LIMITS).read()
     return JobFilter.parse(listed.filter(path)), listed
 

@@ -8,6 +8,7 @@ may be secret.
 import gzip
 import io
 import os
+import re
 import sys
 import tempfile
 import zlib
@@ -22,9 +23,11 @@ STDIN: Final = "-"
 PART_MAX_CHARS: Final = 256 * 1024
 MARK: Final = "\N{ZERO WIDTH NO-BREAK SPACE}"
 
+# The bytes that aren't UTF-8. UTF-16 without a mark is valid UTF-8, with a NUL beside each letter.
+_NOT_TEXT: Final = re.compile("[\0\udc80-\udcff]")
 _HOW_TO_SAVE: Final = (
     'save it as UTF-8 ("CSV UTF-8" in Excel, "-Encoding utf8" in PowerShell); '
-    "only a file named .gz is unpacked, and only a list named .xlsx is read as a workbook"
+    "if it is compressed or a workbook, pass it as a file named .gz or .xlsx"
 )
 
 
@@ -33,6 +36,8 @@ class File:
 
     `data` is the content of a file that was uploaded.
     """
+
+    size_hint: str | None = None
 
     def __init__(
         self, path: str | Path, field: str, *, name: str | None = None, data: bytes | None = None
@@ -49,7 +54,7 @@ class File:
     def text(self, max_chars: int) -> str:
         """Return the whole text. Raises ValidationError, and reads no further than the limit."""
         with self._text() as stream:
-            text = self._without_nul(stream.read(max_chars + 1))
+            text = self._checked(stream.read(max_chars + 1), 1)
         if len(text) > max_chars:
             raise self._too_long(f"{max_chars:,} characters")
         # Files that were joined with `cat` have a mark at the start of each.
@@ -60,7 +65,7 @@ class File:
         line = 1
         with self._text() as stream:
             while text := stream.readline(PART_MAX_CHARS):
-                yield line, self._without_nul(text)
+                yield line, self._checked(text, line)
                 line += text[-1] == "\n"
 
     def data(self, max_bytes: int) -> bytes:
@@ -91,24 +96,20 @@ class File:
 
     def _too_long(self, limit: str) -> ValidationError:
         when = " when unpacked" if self.is_named(".gz") else ""
-        return self.error(f"it is longer than the limit of {limit}{when}")
+        return self.error(f"it is longer than the limit of {limit}{when}", hint=self.size_hint)
 
-    def _not_utf_8(self) -> ValidationError:
-        return self.error("it is not UTF-8 text", hint=_HOW_TO_SAVE)
-
-    def _without_nul(self, text: str) -> str:
-        if "\0" in text:  # UTF-16 without a mark is valid UTF-8, with a NUL beside each letter
-            raise self._not_utf_8()
+    def _checked(self, text: str, line: int) -> str:
+        if ("\0" in text or not text.isascii()) and (found := _NOT_TEXT.search(text)):
+            line += text.count("\n", 0, found.start())
+            raise self.error("it is not UTF-8 text", line=line, hint=_HOW_TO_SAVE)
         return text
 
     @contextmanager
     def _text(self) -> Iterator[IO[str]]:
         with self._open() as raw:
-            stream = io.TextIOWrapper(raw, "utf-8-sig")
+            stream = io.TextIOWrapper(raw, "utf-8-sig", errors="surrogateescape")
             try:
                 yield stream
-            except UnicodeDecodeError:
-                raise self._not_utf_8() from None
             finally:
                 stream.detach()  # or it would close standard input
 
@@ -121,7 +122,7 @@ class File:
                     raw = cast("IO[bytes]", opened.enter_context(gzip.open(raw)))
                 yield raw
         except (EOFError, zlib.error, gzip.BadGzipFile):
-            hint = "if it isn't compressed, remove the .gz from its name"
+            hint = "copy or download it again; if it was never compressed, remove the .gz"
             raise self.error("its gzip data is damaged or incomplete", hint=hint) from None
         except OSError as error:
             reason = (error.strerror or str(error)).lower()

@@ -33,8 +33,13 @@ def documents(file: File, text: str, max_count: int, line: int = 1) -> Items:
         start = word.start()
         try:
             value, end = _JSON.raw_decode(text, start)
-        except (json.JSONDecodeError, RecursionError):
-            raise file.error("it is not valid JSON", line=line) from None
+        except json.JSONDecodeError as error:
+            line += text.count("\n", start, error.pos)
+            is_cut = not _WORD.search(text, error.pos)
+            problem = "it is not valid JSON" + (", because it ends too early" if is_cut else "")
+            raise file.error(problem, line=line) from None
+        except RecursionError:
+            raise file.error("it is nested too deeply", line=line) from None
         parsed.append((line, value))
         if len(parsed) > max_count:
             raise file.error(f"it has more than {max_count:,} items", hint=TOO_LARGE_HINT)
