@@ -293,9 +293,9 @@ def check_payload(payload: object, *, field: str = "payload") -> Any:
         raise invalid_field(field, f"can't be stored: {problem}") from problem
     if b"\\u0000" in written:
         raise invalid_field(field, "must not contain the NUL character")
-    if len(written) > PAYLOAD_MAX_BYTES:
+    if (size := json.size_in_jsonb(written)) > PAYLOAD_MAX_BYTES:
         raise invalid_field(
-            field, f"at most {PAYLOAD_MAX_BYTES} bytes, got {len(written)}",
+            field, f"at most {PAYLOAD_MAX_BYTES} bytes, got {size}",
             hint="store the document elsewhere, and send where it is",
         )  # fmt: skip
     read = json.loads(written)[field]

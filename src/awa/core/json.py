@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -44,6 +45,8 @@ _OWN_TYPES: Final = frozenset({str, int, float, bool, type(None), list, dict})
 _DEPTH_MAX_LEVELS: Final = 300
 # From this size on, avoiding a loop in Python is worth a higher fixed cost.
 LARGE_MIN_BYTES: Final = 1_000
+_MAY_HAVE_EXPONENT: Final = re.compile(rb"[:,\[]-?\d(?:\.\d++)?e")
+_STRING_OR_EXPONENT: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"|(\d(?:\.\d++)?e[-+]?\d+)')
 _DATE: Final = ("year", "month", "day")
 _TIME: Final = ("hour", "minute", "second", "microsecond", "tzinfo", "fold")
 _TIME_FIELDS: Final = {
@@ -321,6 +324,14 @@ def _items(container: object) -> Iterator[tuple[str, object]]:
         names = [field.name for field in dataclasses.fields(container)]
         return ((f".{name}", getattr(container, name)) for name in names)
     return iter(())
+
+
+def size_in_jsonb(text: bytes) -> int:
+    """Return the size of compact JSON after jsonb has written out `1e308` with all its digits."""
+    numbers = _STRING_OR_EXPONENT.findall(text) if _MAY_HAVE_EXPONENT.search(text) else ()
+    return len(text) + sum(
+        len(f"{Decimal(number.decode()):f}") - len(number) for number in numbers if number
+    )
 
 
 def bounded(text: str, limit: int) -> str:

@@ -344,9 +344,10 @@ def metadata_bytes(metadata: Mapping[str, Any]) -> int:
     """Return the size that counts towards the limit. A callback's response has its own limit."""
     counted = {key: value for key, value in metadata.items() if key != RESULT_KEY}
     try:
-        return len(orjson.dumps(counted))
+        text = orjson.dumps(counted)
     except orjson.JSONEncodeError:  # SQL can store integers of more than 64 bits.
-        return len(json.dumps(counted, ensure_ascii=False, separators=(",", ":")).encode())
+        text = json.dumps(counted, ensure_ascii=False, separators=(",", ":")).encode()
+    return exact_json.size_in_jsonb(text)
 
 
 def merge_metadata(metadata: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:

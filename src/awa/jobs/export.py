@@ -59,6 +59,7 @@ SUSPECTS_MAX_SHARE: Final = 0.1
 INCOMPLETE: Final = b"\r\nThe export failed here, so this file is incomplete.\r\n"
 # The end of a line that is held back until more is known. JSON without it is invalid.
 _END_BYTES: Final = 2
+_DEEP_MIN_BYTES: Final = 500  # orjson writes over 250 levels, and each has two brackets
 _IN_RANGE: Final = "job_id > %(after)s AND job_id <= %(upto)s"
 _AMONG_IDS: Final = "job_id = ANY (%(f_ids)s::bigint[])"
 
@@ -229,7 +230,7 @@ class Export:
 
     def _converted(self, lines: bytes, columns: Sequence[str]) -> bytes:
         texts = lines.split(b"\n")[:-1]
-        jobs = [_parsed(text) for text in texts]
+        jobs = [_parsed(text, self.mask) for text in texts]
         masked = [
             job | {name: job[name] and MASKED for name in KEYS}
             if job["id"] in self._edited
@@ -266,13 +267,31 @@ def _fitting_rows(rows: int, page: Row) -> float:
     return rows * PAGE_MAX_BYTES / (2 * len(page["lines"] or b" "))
 
 
-def _parsed(text: bytes) -> Row:
+def _parsed(text: bytes, mask: Mask) -> Row:
+    """Parse a line. Arguments that are too deep to be written again stay as they are stored, or
+    are hidden as a whole if they can't be searched for secrets.
+    """
     job = load_json(text)
-    if not isinstance(job, dict):
+    if isinstance(job, dict) and (mask.names or len(text) < _DEEP_MIN_BYTES or _is_writable(job)):
+        exact: Row = with_stored_digits(text, job)
+        return exact
+    # Only the arguments are `json`. The other fields have a space after each comma.
+    head, _, rest = text.partition(b',"args":')
+    args, _, tail = rest.rpartition(b',"tags":')
+    if not isinstance(job := load_json(line := b'%b,"tags":%b' % (head, tail)), dict):
         job_id, _, _ = text.removeprefix(b'{"id":').partition(b",")  # the first field of each line
         raise AwaError(
             f"job {job_id.decode()} is nested too deeply for this export",
             hint="export it as JSON lines with the command line",
         )
-    exact: Row = with_stored_digits(text, job)
-    return exact
+    exact = with_stored_digits(line, job)
+    stored = args.decode(errors="replace").strip() if mask.names else orjson.Fragment(args)
+    return {**dict.fromkeys(COLUMNS), **exact, "args": stored}
+
+
+def _is_writable(job: Row) -> bool:
+    try:
+        orjson.dumps(with_long_integers(job))
+    except orjson.JSONEncodeError:
+        return False
+    return True

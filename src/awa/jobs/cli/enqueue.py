@@ -39,6 +39,8 @@ from awa.toolkit.cli.progress import progress
 from awa.toolkit.cli.session import Session, connections, require_choice, run_in_turn, whole_fleet
 from awa.toolkit.cli.values import checked_object, json_object, wrong
 
+REPEATED_MAX_JOBS: Final = 10_000_000
+
 
 def _with_job_options(command: Callable[..., None]) -> Callable[..., None]:
     """Give a command an option for each job option instead of `**options`."""
@@ -146,6 +148,7 @@ def enqueue(
         job = job._replace(explicit_options=None) if no_task_options else job
         work = partial(_enqueue_one, job=job)
         if times > 1:
+            _check_repeated(1, times)
             work = partial(_enqueue_all, jobs=[job], count=1, times=times)
         run_in_turn(context, work)
     elif args is not None:
@@ -159,6 +162,7 @@ def enqueue(
             read = partial(_read, task_options=not no_task_options)
             empty, stored = call_with(values, read, out, file, defaults, jobs, on_conflict)
             read_s = time.monotonic() - began
+            _check_repeated(jobs.count, times)
             empty += stored.warn_first(out)
             work = partial(
                 _enqueue_all,
@@ -170,6 +174,13 @@ def enqueue(
                 on_conflict=on_conflict,
             )
             run_in_turn(context, work)
+
+
+def _check_repeated(count: int, times: int) -> None:
+    """Refuse a mistyped --repeat, whose one transaction would fill the database."""
+    if times > (most := max(REPEATED_MAX_JOBS // max(count, 1), 1)):
+        message = f"--repeat can add at most {REPEATED_MAX_JOBS:,} jobs at once"
+        raise wrong("--repeat", message, f"use --repeat {most} or less")
 
 
 def _select_database(context: typer.Context, key: str) -> None:

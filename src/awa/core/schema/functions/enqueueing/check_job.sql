@@ -23,8 +23,8 @@ BEGIN
         PERFORM awa.check_name('a queue name', o.queue), awa.check_name('a kind', o.kind);
     END IF;
     IF o.run_at IS NOT NULL OR o.tags IS NOT NULL OR o.metadata IS NOT NULL
-        OR o.unique_opts IS NOT NULL
-       OR o.concurrency_key IS NOT NULL THEN
+       OR o.unique_opts IS NOT NULL OR o.concurrency_key IS NOT NULL
+       OR length(o.ordering_key) > 200 THEN
         PERFORM awa.check_rare_options(o);
     END IF;
 END $$;
@@ -42,6 +42,10 @@ BEGIN
     ELSIF NOT awa.is_valid_metadata(o.metadata) THEN
         RAISE EXCEPTION 'metadata must not be nested more than 250 levels deep, or exceed 2 MiB'
             USING ERRCODE = '22023';
+    ELSIF length(o.ordering_key) > 200 THEN
+        RAISE EXCEPTION 'an ordering key can have at most 200 characters, this one has %',
+            length(o.ordering_key)
+            USING ERRCODE = '22023', HINT = 'Pass a digest, such as md5(key).';
     ELSIF length(o.concurrency_key) NOT BETWEEN 1 AND 200 THEN
         RAISE EXCEPTION 'a concurrency key must have 1 to 200 characters, this one has %',
             length(o.concurrency_key) USING ERRCODE = '22023';
@@ -90,7 +94,8 @@ BEGIN
 END $$;
 
 -- Raises an error if any options of a set are invalid.
--- bound: one check per distinct combination of options, ignoring valid times and metadata
+-- bound: one check per distinct combination of options, ignoring valid times, metadata and
+--        ordering keys
 CREATE OR REPLACE FUNCTION awa.check_jobs(p_options awa.job_options[]) RETURNS void
 LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
@@ -99,7 +104,8 @@ BEGIN
                                  CASE WHEN NOT awa.is_valid_time(u.run_at) THEN u.run_at END,
                                  u.max_attempts, u.tags,
                                  CASE WHEN NOT awa.is_valid_metadata(u.metadata)
-                                     THEN u.metadata END, NULL,
+                                     THEN u.metadata END,
+                                 CASE WHEN length(u.ordering_key) > 200 THEN u.ordering_key END,
                                  u.unique_opts, u.concurrency_key,
                                  u.concurrency_limit)::awa.job_options AS o
                FROM unnest(p_options) u) k;
