@@ -115,7 +115,7 @@ async def test_refund_waits_for_a_loser_while_another_branch_runs_a_step(
     async def report() -> None:
         await is_done.wait()
 
-    @client.workflow(queue="bank")
+    @client.workflow(queue="bank", new_calls="run")
     async def beside():
         if not is_deployed:
             await awa.receive("old", timeout=600)
