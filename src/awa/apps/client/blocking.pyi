@@ -531,9 +531,7 @@ class Client:
         same filter and spec, and inherits `reason`, `priority`, `max_rows_per_second`, `trial` and
         `hold_jobs` unless you pass a value other than None.
 
-        If a "cancel" operation has left running or retryable jobs, its continuation also cancels
-        running jobs, which can't be undone. Like any bulk operation, a continuation needs a running
-        maintenance leader.
+        Like any bulk operation, a continuation needs a running maintenance leader.
 
         Args:
             operation_id: The operation's ID, or a unique prefix of at least four characters.
