@@ -66,7 +66,7 @@ def test_values_of_a_database_are_labelled_in_a_fleet_and_expire(monkeypatch):
     def exported():
         return {(*one.attributes.values(), one.value) for one in gauge._observe(None)}
 
-    monkeypatch.setattr(metrics, "registry", None)
+    monkeypatch.setattr(metrics, "registry", type(metrics.registry)())
     gauge = metrics.Gauge("awa_example", "", ["queue"], across="database")
     Context().run(set_in, "eu", {("deleted",): 1})
     Context().run(set_in, "us", {("mail",): 2})

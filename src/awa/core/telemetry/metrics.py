@@ -2,20 +2,25 @@
 
 `registry` contains the Prometheus metrics. `awa serve` exposes it at /metrics, and a program can
 add it to its own with `prometheus_client.REGISTRY.register(awa.metrics_registry)`.
+
+The values stay in this process's memory. With PROMETHEUS_MULTIPROC_DIR, the library's own metric
+classes would write them to the application's folder, and leave a file for every process.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from functools import cache
+from itertools import accumulate
+from threading import Lock
 from time import monotonic
 from typing import Literal, NamedTuple, TypeAlias
 
 import prometheus_client
 from opentelemetry import metrics as otel
-from prometheus_client.core import Metric
+from prometheus_client.core import HistogramMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 registry: prometheus_client.CollectorRegistry = prometheus_client.CollectorRegistry(
@@ -25,6 +30,7 @@ _meter = otel.get_meter("awa")
 
 # In seconds. A claim takes about 1 ms, a chunk of a batch operation about 100 ms.
 DURATION_BUCKETS_S = (0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10)
+_BOUNDS = (*(str(float(bound)) for bound in DURATION_BUCKETS_S), "+Inf")
 # Older readings aren't sent to OpenTelemetry, because another process has become the leader.
 READING_MAX_AGE_S = 60.0
 
@@ -51,11 +57,7 @@ def read_metrics(*, of_database: bool = False) -> list[Family]:
             metric.documentation,
             metric.type,
             _across.get(metric.name, "sum"),
-            [
-                (sample.name, sample.labels, sample.value)
-                for sample in metric.samples
-                if not sample.name.endswith("_created")
-            ],
+            [(sample.name, sample.labels, sample.value) for sample in metric.samples],
         )
         for metric in registry.collect()
         if (_across.get(metric.name) == "database") is of_database
@@ -102,36 +104,49 @@ def capturing(families: dict[str, Family], database: str) -> Iterator[None]:
 MEMBER_GAUGES: ContextVar[tuple[str, dict[str, dict[str, float]]]] = ContextVar("member_gauges")
 
 
-class Counter:
+class _Values(Collector):
+    """A metric with a number for each combination of its labels' values."""
+
+    def __init__(self, name: str, about: str, labels: Sequence[str], kind: str) -> None:
+        self.name = name
+        self._about = about
+        self._labels = tuple(labels)
+        self._kind = kind
+        self._values: dict[tuple[str, ...], float] = {} if labels else {(): 0.0}
+        registry.register(self)
+
+    def collect(self) -> Iterator[Metric]:
+        """Yield the metric for Prometheus."""
+        metric = Metric(self.name.removesuffix("_total"), self._about, self._kind)
+        for labels, value in self._samples():
+            metric.add_sample(self.name, labels, value)
+        yield metric
+
+    def _observe(self, _: otel.CallbackOptions) -> list[otel.Observation]:
+        return [otel.Observation(value, labels) for labels, value in self._samples()]
+
+    def _samples(self) -> Iterator[tuple[dict[str, str], float]]:
+        for values, value in self._values.copy().items():  # other threads may change them
+            yield dict(zip(self._labels, map(str, values), strict=True)), float(value)
+
+
+class Counter(_Values):
     """A total that only increases. Its name ends with `_total`."""
 
     def __init__(self, name: str, about: str, labels: Sequence[str] = ()) -> None:
-        self._prometheus = prometheus_client.Counter(name, about, labels, registry=registry)
-        self._child = cache(self._prometheus.labels)
+        super().__init__(name, about, labels, "counter")
+        self._lock = Lock()
         _meter.create_observable_counter(name.removesuffix("_total"), [self._observe], "", about)
 
     def add(self, amount: float, *values: str) -> None:
         """Add `amount`, with a value for each label in order."""
-        if amount <= 0:
-            return
-        (self._child(*values) if values else self._prometheus).inc(amount)
+        if amount > 0:
+            with self._lock:
+                self._values[values] = self._values.get(values, 0.0) + amount
 
     def begin(self, *values: str) -> None:
         """Report these labels with 0. Prometheus can't see an increase from nothing to 1."""
-        self._prometheus.labels(*values)
-
-    def _observe(self, _: otel.CallbackOptions) -> list[otel.Observation]:
-        return _observations(self._prometheus)
-
-
-def _observations(metric: Collector) -> list[otel.Observation]:
-    """Return the samples of a Prometheus metric for OpenTelemetry."""
-    return [
-        otel.Observation(sample.value, sample.labels)
-        for family in metric.collect()
-        for sample in family.samples
-        if not sample.name.endswith("_created")
-    ]
+        self._values.setdefault(values, 0.0)
 
 
 def has_opentelemetry() -> bool:
@@ -139,7 +154,7 @@ def has_opentelemetry() -> bool:
     return not type(otel.get_meter_provider()).__module__.startswith(otel.__name__)
 
 
-class Gauge:
+class Gauge(_Values):
     """A value that can go up and down, such as the number of running jobs.
 
     `across` tells a supervisor how to combine the values of its processes. "database" means that
@@ -149,11 +164,8 @@ class Gauge:
     def __init__(
         self, name: str, about: str, labels: Sequence[str] = (), *, across: Across = "sum"
     ) -> None:
-        self.name = name
-        self._labels = tuple(labels)
-        self._about = about
+        super().__init__(name, about, labels, "gauge")
         _across[name] = across
-        self._prometheus = prometheus_client.Gauge(name, about, labels, registry=registry)
         # The values that describe a database, by its name and their labels, and when each was set.
         self._readings: dict[str, dict[tuple[str, ...], tuple[float, float]]] = {}
         _meter.create_observable_gauge(name, [self._observe], "", about)
@@ -166,7 +178,7 @@ class Gauge:
             family = Family(self.name, self._about, "gauge", "database", [])
             families.setdefault(self.name, family).samples.append((self.name, labels, value))
             return
-        (self._prometheus.labels(*values) if values else self._prometheus).set(value)
+        self._values[values] = value
         if _across[self.name] == "database":
             self._readings.setdefault(_database(), {})[values] = value, monotonic()
 
@@ -181,14 +193,14 @@ class Gauge:
 
     def replace(self, values: Mapping[tuple[str, ...], float]) -> None:
         """Set the values by labels, and remove all others."""
-        self._prometheus.clear()
+        self._values.clear()
         self._readings.pop(_database(), None)
         for labels, value in values.items():
             self.set(value, *labels)
 
     def _observe(self, _: otel.CallbackOptions) -> list[otel.Observation]:
         if _across[self.name] != "database":
-            return _observations(self._prometheus)
+            return super()._observe(_)
         # Copies, because the exporter calls this in a thread of its own.
         return [
             otel.Observation(
@@ -208,15 +220,17 @@ def _database() -> str:
     return member[0] if member else ""
 
 
-class Duration:
+class Duration(Collector):
     """A histogram of durations in seconds. Its name ends with `_seconds`."""
 
     def __init__(self, name: str, about: str, labels: Sequence[str] = ()) -> None:
+        self._name = name
+        self._about = about
         self._labels = tuple(labels)
-        self._prometheus = prometheus_client.Histogram(
-            name, about, labels, registry=registry, buckets=DURATION_BUCKETS_S
-        )
-        self._child = cache(self._prometheus.labels)
+        self._lock = Lock()
+        # By the labels' values: the count of each bucket, followed by the sum.
+        self._values: dict[tuple[str, ...], list[float]] = {} if labels else {(): _no_durations()}
+        registry.register(self)
         try:
             self._otel = _meter.create_histogram(
                 name, "s", about, explicit_bucket_boundaries_advisory=DURATION_BUCKETS_S
@@ -226,5 +240,19 @@ class Duration:
 
     def observe(self, seconds: float, *values: str) -> None:
         """Record a duration, with a value for each label in order."""
-        (self._child(*values) if values else self._prometheus).observe(seconds)
         self._otel.record(seconds, dict(zip(self._labels, values, strict=True)))
+        with self._lock:
+            numbers = self._values.get(values) or self._values.setdefault(values, _no_durations())
+            numbers[bisect_left(DURATION_BUCKETS_S, seconds)] += 1
+            numbers[-1] += seconds
+
+    def collect(self) -> Iterator[Metric]:
+        """Yield the metric for Prometheus."""
+        metric = HistogramMetricFamily(self._name, self._about, labels=self._labels)
+        for values, (*counts, sum_s) in self._values.copy().items():
+            metric.add_metric(values, list(zip(_BOUNDS, accumulate(counts), strict=True)), sum_s)
+        yield metric
+
+
+def _no_durations() -> list[float]:
+    return [0.0] * (len(_BOUNDS) + 1)
