@@ -4,10 +4,17 @@ The command line turns `code` into an exit code, the HTTP API into a status.
 """
 
 import os
+import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import Any, ClassVar, Final
+
+# An error may repeat its input, which can have any size.
+MESSAGE_MAX_CHARS: Final = 4_000
+FIELD_MAX_CHARS: Final = 1_000
+CONTINUED: Final = "\n      | "  # further right than any command that Awa suggests
+_UNMARKED_BREAK: Final = re.compile(r"\r\n|\n(?! {6}\| )|[\r\v\f\x1c-\x1e\x85\u2028\u2029]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,10 +63,10 @@ class AwaError(Exception):
         fields: Iterable[FieldProblem] = (),
         details: Mapping[str, Any] | None = None,
     ) -> None:
-        super().__init__(message)
-        self.message = message
-        self.hint = hint
-        self.fields: tuple[FieldProblem, ...] = tuple(fields)
+        self.message = abridged(message, MESSAGE_MAX_CHARS)
+        super().__init__(self.message)
+        self.hint = hint and abridged(hint, MESSAGE_MAX_CHARS)
+        self.fields: tuple[FieldProblem, ...] = tuple(map(_abridged_problem, fields))
         self.details: dict[str, Any] | None = None if details is None else dict(details)
 
     def __str__(self) -> str:
@@ -225,6 +232,39 @@ def invalid_field(field: str, message: str, *, hint: str | None = None) -> Valid
 def shortened(text: str, max_chars: int) -> str:
     """Return a text, or its start and an ellipsis."""
     return text if len(text) <= max_chars else text[: max_chars - 1] + "…"
+
+
+def abridged(text: str, max_chars: int) -> str:
+    """Return a text, or its start and end around the number of characters that are left out."""
+    if len(text) <= max_chars:
+        return text
+    kept = max_chars // 2 - 20  # leaves room for the note
+    return f"{text[:kept]} … {len(text) - 2 * kept:,} characters left out … {text[-kept:]}"
+
+
+def _abridged_problem(problem: FieldProblem) -> FieldProblem:
+    texts = problem.field, problem.message
+    return FieldProblem(*(abridged(text, FIELD_MAX_CHARS) for text in texts))
+
+
+def marked(text: str) -> str:
+    """Mark each continued line of a user's text, so that it can't pass for one of Awa's lines.
+
+    A second call changes nothing.
+    """
+    return _UNMARKED_BREAK.sub(CONTINUED, text)
+
+
+def deleted_directory() -> str | None:
+    """Return what to do if the working directory has been deleted, and otherwise None."""
+    try:
+        os.getcwd()  # noqa: PTH109
+    except FileNotFoundError:
+        return (
+            "the working directory has been deleted, for example with an old release; start the "
+            "command again in a directory that exists"
+        )
+    return None
 
 
 def invalid_fields(subject: str, problems: Iterable[FieldProblem]) -> ValidationError:

@@ -2,14 +2,19 @@
 
 import logging
 import stat
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from awa.core.errors import respelled, respellers, text_of
+from awa.core import lazy
+from awa.core.errors import abridged, marked, respelled, respellers, text_of
 
 NAME: Final = "awa"
+# About as much as a job stores of an error and its traceback.
+TEXT_MAX_CHARS: Final = 10_000
 _FIELDS: Final = "_awa_fields"
 # Not a context variable, because all threads of the process write to the log.
 _database_adders: Final[list[Callable[[str], str]]] = []
@@ -17,15 +22,24 @@ _database_adders: Final[list[Callable[[str], str]]] = []
 masked_keys: Final[set[str | None]] = set()
 
 
+class _ThisThread(threading.local):
+    writer: Callable[[Callable[[], object]], None] | None = None  # see `log_writer`
+
+
+this_thread: Final = _ThisThread()
+_records = lazy.module("awa.core.telemetry.log_records")
+
+
 class Log(logging.LoggerAdapter[logging.Logger]):
     """A logger that never raises an error, whatever the application's handlers do.
 
-    Most messages report trouble, and the code that follows them recovers from it.
+    Most messages report trouble, and the code that follows them recovers from it. They often
+    quote users' texts, so long ones are shortened, and continued lines are marked.
     """
 
     def __init__(self, name: str) -> None:
         super().__init__(logging.getLogger(name))
-        self.logger.addFilter(_set_fields)
+        self.logger.addFilter(_prepare)
 
     def log(self, level: int, msg: object, *args: object, **options: Any) -> None:
         """Log a message. If that fails, write it to stderr."""
@@ -39,13 +53,16 @@ class Log(logging.LoggerAdapter[logging.Logger]):
         try:
             self.logger.log(level, msg, *args, stacklevel=2, **options)
         except (Exception, SystemExit) as problem:
-            if logging.lastResort is not None:
-                record = logging.LogRecord(self.name, level, "", 0, msg, args, None)
-                cause = f"{type(problem).__name__}: {text_of(problem)}"
-                cause = cause.replace("%", "%%") if args else cause
-                record.msg = f"{msg} (the application's logging failed with {cause})"
-                with suppress(ValueError):  # the application has closed stderr
-                    logging.lastResort.handle(record)
+            _write_to_stderr(logging.LogRecord(self.name, level, "", 0, msg, args, None), problem)
+
+
+def _write_to_stderr(record: logging.LogRecord, problem: BaseException) -> None:
+    if logging.lastResort is not None:
+        cause = f"{type(problem).__name__}: {text_of(problem)}"
+        cause = cause.replace("%", "%%") if record.args else cause
+        record.msg = f"{record.msg} (the application's logging failed with {cause})"
+        with suppress(ValueError):  # the application has closed stderr
+            logging.lastResort.handle(record)
 
 
 @contextmanager
@@ -73,10 +90,27 @@ def _respelled(part: object) -> object:
     return as_typed(part) if type(part) is str else part
 
 
-def _set_fields(record: logging.LogRecord) -> bool:
-    """Apply `extra`. Python refuses names that the application's record factory has set."""
+def _prepare(record: logging.LogRecord) -> bool:
+    """Complete a record. Returns False if another thread passes it to the handlers."""
+    if this_thread.writer is not None:
+        this_thread.writer(partial(_handle, record))
+        return False
+    # Python refuses names in `extra` that the application's record factory has set.
     vars(record).update(vars(record).pop(_FIELDS, ()))
+    _records.rewrite_record(record, confined)
     return True
+
+
+def _handle(record: logging.LogRecord) -> None:
+    try:
+        logging.getLogger(record.name).handle(record)
+    except (Exception, SystemExit) as problem:
+        _write_to_stderr(record, problem)
+
+
+def confined(text: str) -> str:
+    """Return a text for the log: not too long, and with its continued lines marked."""
+    return abridged(marked(text), TEXT_MAX_CHARS)
 
 
 def enable_loggers() -> None:

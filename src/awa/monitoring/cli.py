@@ -8,7 +8,7 @@ from rich.console import Group
 from rich.padding import Padding
 from rich.text import Text
 
-from awa.core.errors import AwaError
+from awa.core.errors import AwaError, marked
 from awa.core.fleet.gather import unnamed
 from awa.core.settings import Settings
 from awa.monitoring.diagnosing.version_findings import about_versions
@@ -90,12 +90,13 @@ def _show(out: Output, findings: list[Finding]) -> None:
 def _lines(finding: Finding) -> Group:
     """Return the severity and the title, and the details below."""
     indent = max(map(len, Severity)) + 2
+    weight = "" if finding.severity in (Severity.OK, Severity.NOTE) else "bold"
     title = Text.assemble(
         (finding.severity.ljust(indent), _STYLES[finding.severity]),
         f"{finding.database}: " if finding.database else "",
-        (finding.title, "" if finding.severity in (Severity.OK, Severity.NOTE) else "bold"),
+        (marked(finding.title), weight),
     )
-    details = [Text(finding.detail), Text(finding.next_step), Text(finding.command, "cyan")]
+    details = [Text(marked(finding.detail)), Text(finding.next_step), Text(finding.command, "cyan")]
     if finding.offer:
         details += [Text(finding.offer.purpose), Text(finding.offer.command, "cyan")]
     return Group(

@@ -8,7 +8,7 @@ from awa.core.query.rule_changes import rule_change_words
 from awa.core.units.formatting import exact_time, quantity, with_login
 from awa.rules.defining.actions import holds_jobs
 from awa.rules.reading.read import StoredRule
-from awa.toolkit.cli.output import Column, short_time
+from awa.toolkit.cli.output import Column, StoredText, short_time
 from awa.toolkit.cli.suggestions import typed
 
 COLUMNS: Final = (
@@ -70,13 +70,13 @@ def facts(row: StoredRule) -> dict[str, Any]:
         "filter": row["filter"],
         "state": f"active {expiry(row)}" if is_active else f"{row['state']}. {aftermath(row)}",
         "backlog": is_active and ("swept" if row["swept_at"] else "not swept yet"),
-        "in force for": "\n".join(map(_value, row["values"])),
+        "in force for": StoredText(*map(_value, row["values"])),
         "affected": quantity(row["affected"]),
         "held now": quantity(row["held"]),
         "not evaluated": row["unevaluated"],
         "key conflicts": row["conflicts"],
         "missing in": row.get("missing"),
-        "history": "\n".join(map(_event, row["events"])),
+        "history": StoredText(*map(_event, row["events"])),
     }
     return {name: value for name, value in lines.items() if value}
 

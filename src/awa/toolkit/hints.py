@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Final, NamedTuple, Self, TypeVar, cast
 
 from awa.core.command import Command
-from awa.core.errors import respellers
+from awa.core.errors import marked, respellers
 
 T = TypeVar("T")
 
@@ -161,8 +161,15 @@ def for_terminal(suggestion: Command | str, choice: DatabaseChoice = NO_CHOICE) 
     return apply(suggestion, choice)
 
 
+def mark_quotations(text: str) -> str:
+    """Mark the continued lines of quoted text. That text may itself contain quotation marks."""
+    start, end = text.find("“"), text.rfind("”")
+    return f"{text[:start]}{marked(text[start:end])}{text[end:]}" if 0 <= start < end else text
+
+
 def terminal_lines(text: str, choice: DatabaseChoice) -> Iterator[tuple[str, bool]]:
     """Yield each line with its commands completed, and whether it may be wrapped."""
+    text = mark_quotations(text)
     completed = for_terminal(text, choice)  # as a whole, because a quotation can span lines
     for written, line in zip_longest(text.split("\n"), completed.split("\n"), fillvalue=""):
         has_prefix = bool(respellers) and line != written

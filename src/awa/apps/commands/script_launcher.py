@@ -22,7 +22,10 @@ def launch(module: str | None, fallback: list[str], place_variable: str) -> None
     """Run the script of `sys.argv`. Its command removes `place_variable` from the environment."""
     script = sys.argv[0]
     environment = dict(os.environ)
-    directory = Path.cwd()
+    try:
+        directory = Path.cwd()
+    except FileNotFoundError:  # the plain command says what to do
+        os.execve(fallback[0], fallback, environment)
     ending: BaseException = SystemExit(0)
     if not os.environ.get("PYTHONSAFEPATH"):
         sys.path.insert(0, str(directory if module else Path(script).resolve().parent))

@@ -4,6 +4,7 @@ Each worker process runs the same command line. It finds its supervisor in the e
 """
 
 import asyncio
+import os
 import socket
 import sys
 import traceback
@@ -25,6 +26,7 @@ from awa.apps.supervisor.policy import Policy
 from awa.apps.supervisor.supervisor import StartFailed, Stopped, Supervisor
 from awa.apps.worker.support.exceptions import is_port_taken
 from awa.core.errors import AwaError
+from awa.core.log_writer import is_output_full, never_stalling, writer
 from awa.core.units.formatting import describe_exit, quantity
 from awa.toolkit.cli import suggestions
 from awa.toolkit.cli.errors import ErrorReport, Interrupted, ReportedError, describe, report_error
@@ -37,6 +39,7 @@ Start: TypeAlias = Callable[[], Coroutine[Any, Any, None]]
 
 STOPPING: Final = "Stopping. Waiting for running jobs to finish."
 UNFINISHED: Final = "Interrupted. Running jobs will run again, unless they have max_attempts=1."
+LAST_WRITES_S: Final = 3.0
 # -P keeps files of the working directory from hiding installed modules.
 _PROGRAM: Final = (sys.executable, "-P", "-m", "awa")
 
@@ -80,12 +83,15 @@ def supervise(
     if burst:
         start = partial(run_burst, supervisor, maintains=maintenance_apart)
     try:
-        stopped = asyncio.run(_supervise(supervisor, out, listener, start, burst=burst))
+        with never_stalling():
+            stopped = asyncio.run(_supervise(supervisor, out, listener, start, burst=burst))
     except KeyboardInterrupt:
         raise Interrupted(UNFINISHED) from None
     except StartFailed as failure:
         raise _error_of(failure) from None
-    out.event({"stopped": stopped._asdict()}, stopped_words(*stopped))
+    writer.add(lambda: out.event({"stopped": stopped._asdict()}, stopped_words(*stopped)))
+    if not writer.wait(None if burst else LAST_WRITES_S) and is_output_full():
+        os._exit(0)  # Python would wait at its exit until somebody reads the output
 
 
 def stopped_words(handed_back: int, killed: Sequence[int] = ()) -> str:

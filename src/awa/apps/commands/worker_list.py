@@ -10,7 +10,7 @@ from awa.core.engine.working import runtimes
 from awa.core.settings import Settings
 from awa.core.units.formatting import format_span, quantity
 from awa.toolkit.cli.flags import Cursor, Limit
-from awa.toolkit.cli.output import Column, short_time
+from awa.toolkit.cli.output import Column, StoredText, short_time
 from awa.toolkit.cli.session import Session, require_choice, run
 from awa.toolkit.fleet import takes_target
 
@@ -65,7 +65,7 @@ def _line(row: Row) -> Row:
         queues += [f"except {pattern}" for pattern in row["except_queues"]]
     return row | {
         "state": f"{state}, leader" if row["is_leader"] else state,
-        "queues": "\n".join(queues) or None,
+        "queues": StoredText(*queues) or None,
         "running": row["holds"] if row["holds_exact"] else f"{row['holds']:,}+",
         "version": row["version"] or None,
         "started": short_time(row["started_at"]),

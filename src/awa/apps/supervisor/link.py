@@ -24,6 +24,7 @@ from typing import Any, Final
 
 from awa.apps.supervisor import groups
 from awa.apps.worker.attempts.starts import StartPage
+from awa.core.log_writer import never_stalling
 from awa.core.logs import Log
 
 # The supervisor sets this variable for its worker processes only.
@@ -129,6 +130,7 @@ class SupervisorLink:
                 threading.Thread(target=self._reply, args=(request.strip(),), daemon=True).start()
         self._shut_down()
 
+    @never_stalling()
     def _reply(self, request: str) -> None:
         name, _, arguments = request.partition(" ")
         reply = self._replies.get(name)
@@ -139,6 +141,7 @@ class SupervisorLink:
             log.exception("the request %r of the supervisor failed", name)
             self.send(name, None)
 
+    @never_stalling()
     def _shut_down(self) -> None:
         """Shut down, because the supervisor has died."""
         self._is_orphaned = True

@@ -78,9 +78,13 @@ class WorkerProcess:
         with theirs, _ctrl_c_blocked():
             fds = theirs.fileno(), starts.fileno(), witness().fileno()
             config = replace(config, socket_fd=fds[0], starts_fd=fds[1], witness_fd=fds[2])
-            process = await start_process(
-                *command, env={**os.environ, **config.to_environment()}, pass_fds=fds
-            )
+            environment = {**os.environ, **config.to_environment()}
+            try:
+                process = await start_process(*command, env=environment, pass_fds=fds)
+            except OSError:
+                writer.close()
+                starts.close()
+                raise
         return cls(config, process, reader, writer, starts)
 
     def __str__(self) -> str:

@@ -24,6 +24,7 @@ from awa.apps.supervisor.process import REPLY_TIMEOUT_S, WorkerProcess, reap_orp
 from awa.apps.supervisor.replacement import NO_CONNECTIONS, NO_SUCCESSOR, Cause, Replacement
 from awa.apps.supervisor.unresponsive import UnresponsiveProcesses
 from awa.apps.worker.support.status import WorkerStatus
+from awa.core.errors import deleted_directory
 from awa.core.logs import Log
 from awa.core.support.waiting import Backoff
 from awa.core.telemetry.metrics import Family
@@ -338,13 +339,25 @@ class Supervisor:
 
     async def _launch(self, number: int, *, announce: bool = False) -> WorkerProcess:
         config = ProcessConfig(-1, number, self.size, announce, self.health_url, self._is_apart)
-        process = await WorkerProcess.launch(self._command, config)
+        process = await self._launch_patiently(config)
         self.processes.add(process)
         process.exited.add_done_callback(lambda _: self._ended(process))
         self._spawn(self._limit_start(process))
         if config.maintenance_apart and not self._is_apart:  # that has changed during the launch
             self._spawn(self._pass_maintenance(process))
         return process
+
+    async def _launch_patiently(self, config: ProcessConfig) -> WorkerProcess:
+        """Launch a process, and try again if that fails, as it does without the interpreter."""
+        pause = Backoff(self._policy.backoff_s, self._policy.backoff_max_s)
+        while True:
+            try:
+                return await WorkerProcess.launch(self._command, config)
+            except OSError as problem:
+                if self._is_stopping:
+                    raise
+                log.error("a worker process can't start: %s.", deleted_directory() or problem)
+            await asyncio.sleep(pause.advance())
 
     async def _limit_start(self, process: WorkerProcess) -> None:
         """Kill a process that hangs while it starts. A start that is only slow succeeds later."""

@@ -374,13 +374,13 @@ def _paused(row: Operation) -> str | None:
     )
 
 
-def _undos(row: Operation) -> str | None:
+def _undos(row: Operation) -> Text | None:
     lines = [
         f"{undo['id']} ({undo['state']}, {quantity(undo['processed'], 'job')} restored)"
         + (f" without {', '.join(undo['without'])}" if undo.get("without") else "")
         for undo in row.get("undos") or ()
     ]
-    return "\n".join(lines) or None
+    return StoredText(*lines) or None
 
 
 def _history(events: Sequence[Event]) -> list[RenderableType]:
@@ -391,7 +391,7 @@ def _history(events: Sequence[Event]) -> list[RenderableType]:
         + (f": {event['reason']}" if event["reason"] else "")
         for event in events
     ]
-    return [StoredText("\n".join(lines), style="dim")] if lines else []
+    return [StoredText(*lines, style="dim")] if lines else []
 
 
 POLL_INTERVAL_S: Final = 0.2

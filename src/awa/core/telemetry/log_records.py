@@ -1,8 +1,10 @@
-"""Replace secrets in a log record, before any handler of the application formats it."""
+"""Replace secrets and other texts in a log record, before any handler formats it."""
 
 import logging
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from functools import lru_cache
 from traceback import format_exception
 from typing import Any, Final
 
@@ -27,6 +29,29 @@ def hide_in_record(record: logging.LogRecord, hide: Hide) -> None:
         record.msg = f"a message was left out: checking it for secrets raised {type(problem)}"
         record.args = ()
         vars(record).update(dict.fromkeys(vars(record).keys() - _STANDARD_FIELDS))
+
+
+def rewrite_record(record: logging.LogRecord, rewrite: Hide) -> None:
+    """Rewrite the message and the texts of the exception. Parts that don't change are kept."""
+    with suppress(Exception):  # the arguments don't fit, which a handler reports
+        if (shown := rewrite(message := record.getMessage())) != message:
+            record.msg, record.args = shown, ()
+    _, problem, frames = record.exc_info or (None, None, None)
+    if problem is not None and any(rewrite(text) != text for text in _texts_in(problem)):
+        stand_in = _stand_in(problem, rewrite)
+        record.exc_info, record.exc_text = (type(stand_in), stand_in, frames), None
+
+
+def _texts_in(problem: BaseException) -> Iterator[str]:
+    """Yield the texts and notes of an exception, and of those that it refers to."""
+    pending: list[BaseException | None] = [problem]
+    seen: set[int] = set()
+    while pending:
+        if (other := pending.pop()) is not None and id(other) not in seen:
+            seen.add(id(other))
+            yield from map(text_of, (other, *getattr(other, "__notes__", ())))
+            members = other.exceptions if isinstance(other, BaseExceptionGroup) else ()
+            pending += (other.__cause__, other.__context__, *members)
 
 
 def _hide_in_fields(record: logging.LogRecord, hide: Hide) -> None:
@@ -98,14 +123,13 @@ def _stand_in(
     copies = {} if copies is None else copies
     if id(problem) in copies:
         return copies[id(problem)]
-    kind = type(problem)
-    names = {"__module__": kind.__module__, "__qualname__": kind.__qualname__}
+    kind: type = type(problem)
     copy: BaseException
     if isinstance(problem, BaseExceptionGroup):
         members = [_stand_in(member, hide, copies) for member in problem.exceptions]
-        copy = type(kind.__name__, (ExceptionGroup,), names)(hide(problem.message), members)
+        copy = _namesake(kind, ExceptionGroup)(hide(problem.message), members)
     else:
-        copy = type(kind.__name__, (Exception,), names)(hide(text_of(problem)))
+        copy = _namesake(kind, Exception)(hide(text_of(problem)))
     copies[id(problem)] = copy
     for note in getattr(problem, "__notes__", ()):
         copy.add_note(hide(text_of(note)))
@@ -117,3 +141,9 @@ def _stand_in(
         copy.__context__ = _stand_in(context, hide, copies)
     stand_in: BaseException = copy.with_traceback(problem.__traceback__)
     return stand_in
+
+
+@lru_cache
+def _namesake(kind: type, base: type) -> type:
+    names = {"__module__": kind.__module__, "__qualname__": kind.__qualname__}
+    return type(kind.__name__, (base,), names)

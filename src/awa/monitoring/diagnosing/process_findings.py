@@ -1,8 +1,9 @@
-"""Findings about worker processes whose threads hang, or that wait for their replacement."""
+"""Findings about worker processes whose threads or logs hang, or that await replacement."""
 
 from collections.abc import Iterator
 
 from awa.core.db.run import Row
+from awa.core.engine.working.runtimes import STALLED_LOG
 from awa.core.units.formatting import quantity
 from awa.monitoring.findings import Finding, Severity, some
 
@@ -15,6 +16,20 @@ def about_processes(workers: list[Row]) -> Iterator[Finding]:
         yield _abandoned_threads(leaking)
     if waiting := [row for row in workers if row["replacement_waits"]]:
         yield _replacement_waits(waiting)
+    if stalled := [row for row in workers if row["blocked_by"] == STALLED_LOG]:
+        yield _stalled_log(stalled)
+
+
+def _stalled_log(workers: list[Row]) -> Finding:
+    return Finding(
+        "blocked_event_loop",
+        Severity.WARNING,
+        f"Nobody reads the log of {quantity(len(workers), 'worker')}",
+        "The output is full, so a handler or an event loop that writes to it stands still. "
+        f"Workers: {_names(workers)}.",
+        "Restart the program that reads the worker's output, such as the log driver or collector.",
+        page="runtimes",
+    )
 
 
 def _lost_slots(workers: list[Row]) -> Finding:

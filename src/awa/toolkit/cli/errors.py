@@ -17,7 +17,7 @@ import orjson
 import typer
 
 from awa.core import errors
-from awa.core.errors import AwaError, install_hint, nearest
+from awa.core.errors import MESSAGE_MAX_CHARS, AwaError, abridged, install_hint, marked, nearest
 from awa.toolkit.cli.options import without_passwords
 from awa.toolkit.cli.suggestions import chosen_database, in_same_database
 from awa.toolkit.cli.terminal import escaped_json, printable
@@ -37,6 +37,8 @@ INTERRUPTED: Final = 130
 """Ctrl-C: 128 + SIGINT."""
 BROKEN_PIPE: Final = 141
 """The reader of the output has ended (`awa job list | head -1`): 128 + SIGPIPE."""
+
+FIELDS_MAX: Final = 50
 
 # `typer.TyperException`, which older versions of typer have as click's exception.
 _USAGE_ERROR: Final = [base for base in typer.BadParameter.mro() if hasattr(base, "exit_code")][-1]
@@ -128,10 +130,12 @@ def describe(error: BaseException) -> ErrorReport:
             return ErrorReport("not_confirmed", "Not confirmed. Nothing was changed.", REFUSED)
         case ModuleNotFoundError() if error.name and not error.name.startswith("awa"):
             return _of_missing_module(error.name)
+        case FileNotFoundError() if advice := errors.deleted_directory():
+            return ErrorReport("os", _sentence(advice), FAILED)
         case OSError() if error.filename:
             message = f"{error.filename}: {error.strerror or error}."
             return ErrorReport("os", message, FAILED)
-    message = f"unexpected error: {type(error).__name__}: {error}"
+    message = abridged(f"unexpected error: {type(error).__name__}: {error}", MESSAGE_MAX_CHARS)
     hint = "run it again with --debug to see the traceback"
     return ErrorReport("internal", message, FAILED, hint)
 
@@ -152,7 +156,7 @@ def _of_awa(error: AwaError) -> ErrorReport:
         _sentence(error.message),
         exit_code(error),
         error.hint,
-        tuple({"field": f.field, "message": f.message} for f in error.fields),
+        tuple({"field": f.field, "message": f.message} for f in error.fields[:FIELDS_MAX]),
         error.details,
     )
 
@@ -165,7 +169,7 @@ def _of_usage(error: Any) -> ErrorReport:
     command = context.command_path if context else "awa"
     status = WRONG_INPUT if error.exit_code == 2 else FAILED
     message = error.format_message().replace("\n", " ").replace(": Value error, ", ": ")
-    words = message.strip() or f"{command} needs a command"
+    words = abridged(message.strip(), MESSAGE_MAX_CHARS) or f"{command} needs a command"
     hint = f"for all options, run: {command} --help"
     return ErrorReport("usage", _sentence(words + _nearest(words, context)), status, hint)
 
@@ -206,9 +210,9 @@ def _hint(text: str) -> str:
 
 def _plain_text(report: ErrorReport) -> str:
     label = "" if report.status == INTERRUPTED else _red("Error: ")
-    lines = [report.message]
+    lines = [marked(report.message)]
     lines += [
-        f"  {f['field']}: {f['message']}"
+        marked(f"  {f['field']}: {f['message']}")
         for f in report.fields
         if f["message"] not in report.message
     ]

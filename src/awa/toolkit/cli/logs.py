@@ -4,6 +4,7 @@ The application's own configuration wins. Without one, log lines go to stderr, s
 contains only the output.
 """
 
+import copy
 import json
 import logging
 import os
@@ -21,8 +22,9 @@ import orjson
 import typer
 
 from awa.core import logs
-from awa.core.errors import text_of
+from awa.core.errors import abridged, marked, text_of
 from awa.core.telemetry.job_logs import JobFormatter, show_job_ids
+from awa.core.telemetry.log_records import rewrite_record
 from awa.toolkit.cli.terminal import escaped_json, printable
 
 LEVEL_VARIABLE: Final = "AWA_LOG_LEVEL"
@@ -115,6 +117,8 @@ def _text_formatter() -> logging.Formatter:
 
 class _TextFormatter(JobFormatter):
     def format(self, record: logging.LogRecord) -> str:
+        record = copy.copy(record)  # the application's other handlers get its records unchanged
+        rewrite_record(record, logs.confined if record.exc_info else marked)
         return printable(super().format(record))
 
 
@@ -123,6 +127,9 @@ class JsonFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         """Return one line."""
+        if record.exc_info:
+            record = copy.copy(record)
+            rewrite_record(record, partial(abridged, max_chars=logs.TEXT_MAX_CHARS))
         at = datetime.fromtimestamp(record.created, UTC)
         line: dict[str, Any] = {
             "time": at.isoformat(timespec="milliseconds").replace("+00:00", "Z"),

@@ -24,7 +24,7 @@ from rich.text import Text
 
 from awa.core import logs
 from awa.core.command import Command
-from awa.core.errors import NotConfirmed
+from awa.core.errors import NotConfirmed, marked
 from awa.core.json import to_text
 from awa.core.query.advising import remarks
 from awa.core.query.redaction.shown import shown as without_secrets
@@ -33,7 +33,7 @@ from awa.toolkit.cli.logs import JsonFormatter
 from awa.toolkit.cli.options import without_passwords
 from awa.toolkit.cli.suggestions import chosen_database, in_same_database, typed
 from awa.toolkit.cli.terminal import escaped_json, printable
-from awa.toolkit.hints import in_document, offers_command, terminal_lines
+from awa.toolkit.hints import in_document, mark_quotations, offers_command, terminal_lines
 
 QUESTION_MAX_TRIES: Final = 3
 PLAIN_WIDTH: Final = 500
@@ -71,6 +71,10 @@ class Column:
 
 class StoredText(Text):
     """Users' text, such as an error. The commands that it mentions aren't completed."""
+
+    def __init__(self, *entries: str, style: str = "") -> None:
+        """Put the entries below each other, and mark the continued lines of each one."""
+        super().__init__("\n".join(map(marked, entries)), style)
 
 
 class _Console(Console):
@@ -124,7 +128,7 @@ class Output:
     def stored(self, words: str, *, style: str = "") -> None:
         """Write a line with users' text, whose commands aren't completed. Nothing with --json."""
         if not self.as_json:
-            self.console.print(Text(self.label + without_passwords(words), style))
+            self.console.print(StoredText(self.label + without_passwords(words), style=style))
 
     def suggest(self, lead: str, command: Command, *, style: str | None = None) -> None:
         """Write a line that ends with a command to copy. Nothing with --json."""
@@ -135,7 +139,8 @@ class Output:
     def literally(self, words: str, *, style: str | None = None) -> None:
         """Write a line unchanged, so that it can be copied. Nothing with --json."""
         if not self.as_json:
-            self.console.print(Text(self._as_typed(words), style or ""), soft_wrap=True)
+            line = self._as_typed(mark_quotations(words))
+            self.console.print(Text(line, style or ""), soft_wrap=True)
 
     def show(self, renderable: RenderableType) -> None:
         """Write anything that rich can render. Nothing with --json."""
@@ -225,21 +230,26 @@ class Output:
     def _as_typed(self, suggestion: Command | str) -> str:
         return typed(suggestion, self.database)
 
+    def _uncropped(self, words: str, like: Text) -> Text:
+        return Text(self._as_typed(words), like.style, no_wrap=True, overflow="ignore")
+
     def _copyable(self, renderable: RenderableType) -> RenderableType:
         """Complete the commands in lines of text. Tables hold data, so they stay as they are."""
         match renderable:
             case StoredText() | Padding(renderable=StoredText()):
                 pass
+            case Text() if (words := mark_quotations(renderable.plain)) != renderable.plain:
+                return self._copyable(Text(words, renderable.style))
             case Text() if offers_command(renderable.plain):
-                words = self._as_typed(renderable.plain)
-                return Text(words, renderable.style, no_wrap=True, overflow="ignore")
+                return self._uncropped(renderable.plain, renderable)
             case Text() if (words := self._as_typed(renderable.plain)) != renderable.plain:
                 return Text(words, renderable.style)
             case Group():
                 renderable.renderables[:] = map(self._copyable, renderable.renderables)
             case Padding(renderable=Text() as text) if offers_command(text.plain):
                 # Padding would crop a long line.
-                return self._copyable(Text(indent(text.plain, " " * renderable.left), text.style))
+                words = mark_quotations(text.plain)
+                return self._uncropped(indent(words, " " * renderable.left), text)
             case Padding():
                 renderable.renderable = self._copyable(renderable.renderable)
         return renderable
@@ -296,7 +306,7 @@ def _width_of(text: Text) -> int:
 
 def _cell_of(row: Mapping[str, Any], column: Column) -> Text:
     value = row.get(column.key)
-    return Text(str(value)) if column.plain and value is not None else cell(value)
+    return StoredText(str(value)) if column.plain and value is not None else cell(value)
 
 
 def _widths(cells: Sequence[Sequence[Text]], columns: Sequence[Column], width: int) -> list[int]:
@@ -343,9 +353,11 @@ def cell(value: Any) -> Text:
         case datetime():
             return Text(with_zone(value.astimezone()))
         case str():
-            return Text(value)
+            return StoredText(value)
+        case Text():
+            return value
         case list() | tuple() if all(isinstance(item, str) for item in value):
-            return Text(", ".join(value) or "-")
+            return StoredText(", ".join(value) or "-")
     return Text(to_text(value))
 
 

@@ -9,6 +9,7 @@ import signal
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from typing import Any, Final
 
+from awa.core.log_writer import writer
 from awa.toolkit.cli.output import Output
 
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
@@ -68,9 +69,8 @@ class Stop:
             loop.remove_signal_handler(number)
             if self._end_now is not None:
                 loop.add_signal_handler(number, self._handle_second, number)
-        # Rich exits if the reader of the output is gone, which would cut the shutdown short.
-        with contextlib.suppress(BrokenPipeError, SystemExit):
-            self._out.say(f"\n{self._words}" if self._out.is_terminal else self._words)
+        words = f"\n{self._words}" if self._out.is_terminal else self._words
+        writer.add(lambda: self._out.say(words))  # the shutdown must not depend on a reader
 
     def _handle_second(self, number: signal.Signals) -> None:
         assert self._end_now is not None

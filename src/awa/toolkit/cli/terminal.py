@@ -3,8 +3,8 @@
 import re
 from typing import Final
 
-_CONTROL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
-_VALID_IN_JSON: Final = re.compile(r"[\x7f-\x9f]")
+_CONTROL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028\u2029]")
+_VALID_IN_JSON: Final = re.compile(r"[\x7f-\x9f\u2028\u2029]")
 
 
 def printable(text: str) -> str:

@@ -131,7 +131,7 @@ def test_worker_stays_alive_while_its_log_is_blocked(
 
     class Unread(logging.Handler):
         def emit(self, record: logging.LogRecord) -> None:
-            if threading.current_thread().name == "awa-watchdog":
+            if record.threadName == "awa-watchdog":
                 is_read.wait(WAIT_S)
 
     leader, worker, _ = clients

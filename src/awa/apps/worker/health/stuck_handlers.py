@@ -13,12 +13,14 @@ from typing import Final
 from awa.apps.worker.attempts.attempt import Attempt
 from awa.apps.worker.attempts.stacks import line_of_handler
 from awa.apps.worker.health.abandoned_threads import line_of_abandoned_call
-from awa.core.engine.working.runtimes import BLOCKED_WINDOW_S, WorkerProblems
+from awa.core.engine.working.runtimes import BLOCKED_WINDOW_S, STALLED_LOG, WorkerProblems
+from awa.core.log_writer import is_output_full
 from awa.core.logs import Log
 from awa.core.units.formatting import format_span
 
 KINDS_MAX: Final = 10
 SLOW_AFTER_S: Final = 300.0
+STALLED_AFTER_S: Final = 3.0
 
 log = Log("awa.worker")
 
@@ -30,6 +32,7 @@ class TroubleWatch:
         self._lost: set[Attempt] = set()
         self._slow: set[Attempt] = set()
         self._blocks: deque[tuple[float, float, str]] = deque()
+        self._full_since_s: float | None = None
 
     def add_block(self, place: str, seconds: float) -> None:
         """Record a period during which the event loop was blocked."""
@@ -41,7 +44,8 @@ class TroubleWatch:
         self._log_slow(running)
         lost = Counter(attempt.row.kind for attempt in self._lost)
         kinds = tuple(kind for kind, _ in lost.most_common(KINDS_MAX))
-        return WorkerProblems(lost.total(), kinds, *self._recent_blocks())
+        blocks = self._recent_blocks()
+        return WorkerProblems(lost.total(), kinds, *(self._stalled_log() or blocks))
 
     def _log_lost(self, lost: set[Attempt]) -> None:
         for attempt in lost - self._lost:
@@ -82,6 +86,15 @@ class TroubleWatch:
                 row.queue,
             )
         self._slow = slow
+
+    def _stalled_log(self) -> tuple[float, str] | None:
+        """Return for how long the output has been full at every check, if that is too long."""
+        if not is_output_full():
+            self._full_since_s = None
+            return None
+        self._full_since_s = self._full_since_s or monotonic()
+        full_s = round(min(monotonic() - self._full_since_s, BLOCKED_WINDOW_S), 1)
+        return (full_s, STALLED_LOG) if full_s >= STALLED_AFTER_S else None
 
     def _recent_blocks(self) -> tuple[float, str | None]:
         """Return the seconds, and what blocked the event loop for longest."""

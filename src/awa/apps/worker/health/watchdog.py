@@ -9,7 +9,7 @@ is as well, and the worker is declared dead.
 Heartbeats are also late if the connections have gone silent, as in a failover. The thread's new
 connection then serves to replace them.
 
-Another thread finds and logs the cause. Writing to the log can block too, if nobody reads it.
+Another thread finds and logs the cause. Neither waits for the log, which may be that cause.
 """
 
 from __future__ import annotations
@@ -39,6 +39,7 @@ from awa.core.engine.working import runtimes
 from awa.core.engine.working.finish import finish
 from awa.core.engine.working.runtimes import WorkerProblems
 from awa.core.errors import AwaError
+from awa.core.log_writer import never_stalling
 from awa.core.logs import Log
 from awa.core.units.formatting import quantity
 
@@ -70,8 +71,6 @@ class Watchdog:
         self._blocked_after_s = min(BLOCKED_AFTER_S, self._late_s)
         self._sign_sent_s = 0.0
         self._sign_wanted = threading.Event()
-        self._sign_problem: Exception | None = None
-        self._recovered = threading.Event()
         self._handlers_run = threading.Event()
         self._stopping = threading.Event()
         self._blocked_since_s: float | None = None
@@ -133,6 +132,7 @@ class Watchdog:
         async with self._worker.reserved.from_thread() as conn:
             return len(await finish(conn, ledger.runtime_id, endings))
 
+    @never_stalling()
     def _watch(self) -> None:
         while not self._stopping.is_set() and not self._loop.is_closed():
             self._handlers_run.clear()
@@ -144,14 +144,9 @@ class Watchdog:
             self._check()
             self._update_trouble()
             self._reports.summarize(SUMMARY_S)
-            if self._recovered.is_set():
-                self._recovered.clear()
-                log.warning("a heartbeat got no response, so this process replaced its connections")
-            problem, self._sign_problem = self._sign_problem, None
-            if problem is not None:
-                log.debug("reporting that the worker is alive failed: %s", problem)
         self._reports.summarize(0.0)
 
+    @never_stalling()
     def _keep_alive(self) -> None:
         while not self._stopping.is_set() and not self._loop.is_closed():
             self._send_sign_of_life()
@@ -227,7 +222,7 @@ class Watchdog:
         try:
             asyncio.run(self._report_alive(ledger))
         except (AwaError, OSError) as problem:  # the next check tries again
-            self._sign_problem = problem
+            log.debug("reporting that the worker is alive failed: %s", problem)
         else:
             self._sign_sent_s = now_s
 
@@ -238,11 +233,15 @@ class Watchdog:
             connecting = self._worker.reserved.from_thread()
         else:  # a silent host must leave time for the next one before the worker counts as dead
             host_timeout_s = self._worker.settings.runtime_stale_s / 10
-            connecting = self._worker.reserved.recover(host_timeout_s, self._recovered.set)
+            connecting = self._worker.reserved.recover(host_timeout_s, _log_recovery)
         async with asyncio.timeout(SIGN_TIMEOUT_S), connecting as conn:
             if (await runtimes.heartbeat(conn, runtime_id, None)).alive:
                 allow_starts(ledger, sent_s, self._worker.settings)
             await runtimes.report_trouble(conn, runtime_id, self.trouble)
+
+
+def _log_recovery() -> None:
+    log.warning("a heartbeat got no response, so this process replaced its connections")
 
 
 def _outline(trouble: WorkerProblems) -> tuple[object, ...]:

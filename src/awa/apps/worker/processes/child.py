@@ -38,7 +38,7 @@ from awa.apps.worker.support.frameworks import prepare_frameworks
 from awa.core import json
 from awa.core.arguments.signature import Signature
 from awa.core.callback import CallbackToken
-from awa.core.errors import Conflict, text_of
+from awa.core.errors import Conflict, deleted_directory, text_of
 from awa.core.interpreter.cycles import frames_of, free_unused
 from awa.core.job import CURRENT_JOB, Job
 from awa.core.options import JobOptions, check_metadata
@@ -156,7 +156,9 @@ def _load(source: Source, runner: asyncio.Runner, opened: ExitStack) -> Callable
 
 
 def _explained(problem: BaseException) -> BaseException:
-    """Add the next step to the error of an import or a lifespan that needs the worker's port."""
+    """Add the next step to the error of an import or a lifespan that can't work here."""
+    if isinstance(problem, ImportError | FileNotFoundError) and (advice := deleted_directory()):
+        return ImportError(f"a process of the pool can't load the application: {advice}")
     if not is_port_taken(problem):
         return problem
     explained = Conflict(

@@ -23,6 +23,7 @@ RUNNING_SCAN_MAX_ROWS: Final = 50_000
 # as long.
 STALE_AFTER_S: Final = 15.0
 BLOCKED_WINDOW_S: Final = 300
+STALLED_LOG: Final = "a log that nobody reads"
 
 
 class WorkerProblems(NamedTuple):
@@ -35,7 +36,7 @@ class WorkerProblems(NamedTuple):
     blocked_s: float = 0.0
     """For how many of the last `BLOCKED_WINDOW_S` seconds the event loop was blocked."""
     blocked_by: str | None = None
-    """The kind and the line that blocked it for longest."""
+    """The kind and the line that blocked it for longest, or `STALLED_LOG`."""
     abandoned_threads: int = 0
     """The number of calls in threads that outlive their attempts, and take up no slot."""
     abandoned_by: tuple[str, ...] = ()
