@@ -152,6 +152,8 @@ class Runner:
         began_s = time.monotonic()
         async with self._borrow() as conn:
             await self._dispatch.check(conn)
+            if self._only is None:  # a step counts only its own operation
+                await metrics.count_operations(conn)
         now_s = time.monotonic()
         steps_s = 0.0 if self._dispatch.is_holding else STEPS_TO_CHECK * (now_s - began_s)
         longest_s = CHECK_MAX_INTERVALS * CHECK_INTERVAL_S
