@@ -189,11 +189,22 @@ async def test_owner_needs_no_right_to_create_for_an_administrators_upgrade(team
     assert team.owners() == {team.owner}
 
 
-async def test_upgrade_succeeds_if_the_objects_cannot_be_handed_over(team, caplog):
+@pytest.mark.parametrize("lacks", ["CREATE", "SET"])
+async def test_upgrade_is_rolled_back_if_the_objects_cannot_be_handed_over(team, lacks):
+    if lacks == "CREATE":
+        team.run("REVOKE CREATE ON SCHEMA awa FROM {owner}; GRANT CREATE ON SCHEMA awa TO {first}")
+    elif int(team.run("SHOW server_version_num")[0]) < 160000:
+        pytest.skip("needs PostgreSQL 16")
+    else:
+        team.run("REVOKE SET OPTION FOR {owner} FROM {first}")
     team.run(TAKE_BACK)
-    team.run("REVOKE CREATE ON SCHEMA awa FROM {owner}; GRANT CREATE ON SCHEMA awa TO {first}")
+    with pytest.raises(awa.DatabaseError, match="nothing was changed") as refused:
+        await call(migrate, team, team.first)
+    assert team.owners() == {team.owner}
+    assert lacks in refused.value.hint
+    team.run(refused.value.hint.partition(": ")[2])
     assert await call(migrate, team, team.first)
-    assert "run `awa migrate` as a superuser" in caplog.text
+    assert team.owners() == {team.owner}
 
 
 async def test_each_login_repairs_what_it_may(team, caplog):

@@ -21,6 +21,7 @@ from awa.core.db import (
     citus,
     concurrently,
     formats,
+    hidden_rows,
     migration_rights,
     owners,
     replaced_functions,
@@ -148,6 +149,7 @@ async def _migrate(
     async with conn.transaction():
         await _run_script(conn, catalog.text("db/refuse_foreign"))
         await _run_script(conn, catalog.text("db/migrations_table"))
+        await hidden_rows.check(conn)
         rights = await migration_rights.of_other_role(conn)
         applied = await migration_rights.read_applied(conn, rights)
         existing = _storage_in(applied)
@@ -175,6 +177,7 @@ async def _migrate(
             # Producers wait from the locks to the commit, so the changes take one round trip.
             script = _script(scripts, chosen, is_empty=not existing)
             is_owner = await migration_rights.is_the_owner_itself(conn)
+            strays = [] if is_owner else await owners.in_transaction(conn)
             grants = await replaced_functions.read_grants(conn) if existing and scripts else None
             if existing:
                 changing = [*scripts.values(), *dict(catalog.definitions(chosen)).values()]
@@ -187,6 +190,7 @@ async def _migrate(
                 await _run_script(conn, script)
             if not is_owner:
                 await owners.hand_over(conn)
+                await owners.refuse_new(conn, strays)
             if grants is not None:
                 await replaced_functions.pass_on_grants(conn, grants)
             if not (existing or is_replacement):
@@ -262,6 +266,7 @@ async def _pending(
     if not await run.value(conn, "db/schema_exists"):
         await schema_name.check_not_foreign(conn)
         return _in_order(list(_checksums(storage or LANES)), storage or LANES)
+    await hidden_rows.check(conn)
     applied = await migration_rights.read_applied(conn, rights)
     return _missing(applied, _choose_storage(storage, _storage_in(applied)))
 

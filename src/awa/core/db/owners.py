@@ -26,6 +26,7 @@ class Stray(NamedTuple):
     owner: str  # of Awa's tables
     is_unusable: bool  # a table that this owner can't read
     may_hand_over: bool  # whether the current role can repair it
+    missing_grants: str  # the statements that would let a role with the owner's rights do so
 
 
 async def strays(conn: Connection) -> list[Stray]:
@@ -33,10 +34,11 @@ async def strays(conn: Connection) -> list[Stray]:
     with mapped_errors():
         async with conn.transaction(force_rollback=True):
             await run.script(conn, "db/only_built_in")
-            return await _strays(conn)
+            return await in_transaction(conn)
 
 
-async def _strays(conn: Connection) -> list[Stray]:
+async def in_transaction(conn: Connection) -> list[Stray]:
+    """Like `strays`, in the transaction of a migration."""
     rows = await run.rows(conn, "db/strays")
     created = catalog.created_names() if rows else set()
     return [Stray(**row) for row in rows if row["key"] in created]
@@ -46,14 +48,14 @@ async def lockable(conn: Connection) -> list[str]:
     """Return the tables and views that `hand_over` would change, in its transaction."""
     return [
         stray.name.removeprefix("awa.")
-        for stray in await _strays(conn)
+        for stray in await in_transaction(conn)
         if stray.may_hand_over and stray.kind == "TABLE"
     ]
 
 
 async def hand_over(conn: Connection) -> None:
     """Give the owner all strays that the current role may, in the transaction of a migration."""
-    objects = [stray for stray in await _strays(conn) if stray.may_hand_over]
+    objects = [stray for stray in await in_transaction(conn) if stray.may_hand_over]
     if not objects:
         return
     params = {
@@ -66,6 +68,18 @@ async def hand_over(conn: Connection) -> None:
     script = await run.value(conn, "db/hand_over", params)
     with mapped_errors():
         await conn.execute(script)
+
+
+async def refuse_new(conn: Connection, before: list[Stray]) -> None:
+    """Raise DatabaseError if the migration has made strays, which the owner couldn't use."""
+    known = {stray.oid for stray in before}
+    if new := [stray for stray in await in_transaction(conn) if stray.oid not in known]:
+        role, owner = new[0].role, new[0].owner
+        raise DatabaseError(
+            f"the database role {role} can't hand new objects over to {owner}, which owns Awa's "
+            "tables, so nothing was changed",
+            hint=f"let an administrator run this, and migrate again: {new[0].missing_grants}",
+        )
 
 
 async def repair(conn: Connection, wait_ms: int) -> None:
@@ -98,7 +112,8 @@ def describe(objects: list[Stray]) -> str:
 def who_can_repair(objects: list[Stray]) -> str:
     """Return the roles as which `awa migrate` repairs these strays."""
     roles = " and ".join([*_roles(objects), objects[0].owner])
-    return f"a superuser, or a role with the rights of {roles}"
+    grants = f" (this one lacks: {objects[0].missing_grants})" if objects[0].missing_grants else ""
+    return f"a superuser, or a role with the rights of {roles}{grants}"
 
 
 def _roles(objects: list[Stray]) -> list[str]:

@@ -31,14 +31,23 @@ WITH tables AS (
 SELECT o.kind, o.oid::bigint, o.name, o.key, pg_get_userbyid(o.owner)::text AS role,
        pg_get_userbyid(t.owner)::text AS owner,
        o.kind = 'TABLE' AND NOT has_table_privilege(t.owner, o.oid, 'SELECT') AS is_unusable,
-       -- What ALTER … OWNER checks. A function that runs as the owner must also reach the schema.
-       pg_has_role(o.owner, 'USAGE') AND pg_has_role(t.owner, 'USAGE')
-       AND pg_has_role(t.owner, CASE WHEN current_setting('server_version_num')::int < 160000
-                                     THEN 'MEMBER' ELSE 'SET' END)
-       AND (has_schema_privilege(t.owner, t.schema_id, 'CREATE')
-            OR (SELECT r.rolsuper FROM pg_roles r WHERE r.rolname = current_user))
-       AND has_schema_privilege(t.owner, t.schema_id, 'USAGE') AS may_hand_over
-  FROM objects o, tables t ORDER BY o.kind <> 'TABLE', o.name
+       r.has_rights AND g.missing = '' AS may_hand_over,
+       CASE WHEN r.has_rights THEN g.missing ELSE '' END AS missing_grants
+  FROM objects o, tables t,
+       -- What ALTER ... OWNER checks. A function that runs as the owner must also reach the schema.
+       LATERAL (SELECT pg_has_role(o.owner, 'USAGE')
+                       AND pg_has_role(t.owner, 'USAGE')) r(has_rights),
+       LATERAL (SELECT concat_ws('; ',
+           CASE WHEN NOT pg_has_role(t.owner,
+                         CASE WHEN current_setting('server_version_num')::int < 160000
+                              THEN 'MEMBER' ELSE 'SET' END)
+                THEN format('GRANT %s TO %I WITH SET TRUE', t.owner::regrole, current_user) END,
+           CASE WHEN NOT has_schema_privilege(t.owner, t.schema_id, 'USAGE')
+                  OR NOT (has_schema_privilege(t.owner, t.schema_id, 'CREATE')
+                          OR (SELECT u.rolsuper FROM pg_roles u WHERE u.rolname = current_user))
+                THEN format('GRANT USAGE, CREATE ON SCHEMA awa TO %s', t.owner::regrole) END)
+       ) g(missing)
+ ORDER BY o.kind <> 'TABLE', o.name
 
 
 -- name: hand_over

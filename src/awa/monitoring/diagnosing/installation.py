@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from importlib.metadata import version
 from typing import Final
 
-from awa.core.db import disk, owners, run, schema_name
+from awa.core.db import disk, hidden_rows, owners, run, schema_name
 from awa.core.db.migrate import is_newer, pending, required, why_outdated
 from awa.core.db.run import Connection, Row
 from awa.core.errors import SchemaNotMigrated
@@ -75,6 +75,8 @@ async def examine(conn: Connection) -> list[Finding]:
     if await disk.is_full(conn):
         findings.append(DISK_FULL)
     missing = await required(conn)
+    if hidden := await hidden_rows.row_security(conn):
+        findings.append(_row_security(hidden))
     findings += map(_flaw, await schema_name.flaws(conn))
     strays = await owners.strays(conn)
     if strays and not await is_newer(conn):
@@ -118,6 +120,17 @@ def _strays(strays: list[owners.Stray]) -> Finding:
         f"{some([stray.name.partition('(')[0] for stray in strays])}.",
         f"Run this as {owners.who_can_repair(strays)}.",
         "awa migrate",
+    )
+
+
+def _row_security(hidden: list[Row]) -> Finding:
+    return Finding(
+        "row_security",
+        Severity.WARNING,
+        f"Row-level security hides {hidden_rows.describe(hidden)}",
+        "Workers, commands and the console can't start with such a role.",
+        "As their owner, turn it off in the schema awa.",
+        f"{PSQL} -c {shlex.quote(hidden_rows.remedy())}",
     )
 
 
