@@ -18,6 +18,7 @@ from psycopg.types.json import JsonbLoader, JsonLoader
 
 from awa.bridge.adapter import DriverAdapter, Params, Result, Statement, as_psycopg, fetched
 from awa.bridge.statements import named
+from awa.core.db import assumed_role
 from awa.core.errors import invalid_field
 
 
@@ -90,8 +91,7 @@ def conninfo_of(connection: Any) -> str:
         if name in keywords and value not in (None, "")
     }
     if role := connection.settings_dict["OPTIONS"].get("assume_role"):
-        escaped = role.replace("\\", "\\\\").replace(" ", "\\ ")
-        params["options"] = f"{params.get('options', '')} -c role={escaped}".strip()
+        params["options"] = assumed_role.added(params.get("options", ""), role)
     return make_conninfo(**params)
 
 

@@ -126,7 +126,9 @@ def find(candidate: Any) -> DriverAdapter | None:
         return BlockingPsycopg(candidate)
     # If a library wasn't imported, this can't be one of its connections.
     asyncpg: Any = sys.modules.get("asyncpg")
-    if asyncpg and isinstance(candidate, asyncpg.Connection | asyncpg.pool.PoolConnectionProxy):
+    # asyncpg's own `isinstance` doesn't see through the wrapper of a tracer.
+    kinds = (asyncpg.Connection, asyncpg.pool.PoolConnectionProxy) if asyncpg else ()
+    if issubclass(candidate.__class__, kinds):
         return Asyncpg(candidate)
     extensions: Any = sys.modules.get("psycopg2.extensions")
     if extensions is None:

@@ -169,8 +169,8 @@ class Waiters:
         for watch in watches.values():
             pause_s = ANNOUNCED_SLEEP_S if watch.announced else watch.poll.advance()
             watch.due_s = monotonic() + pause_s
-        async with self._client.connection() as conn:
-            with suppressed():
+        with suppressed():
+            async with self._client.connection() as conn:
                 rows = await run.rows(conn, "jobs/awaited_jobs", {"ids": list(watches)})
         for row in rows:
             job_id = row["awaited_id"]
@@ -216,8 +216,8 @@ class Waiters:
         listener = Listener(connect, on_notify)
         try:
             await listener.open("jobs/listen")
-            async with self._client.connection() as conn:
-                with suppressed():
+            with suppressed():
+                async with self._client.connection() as conn:
                     await run.rows(conn, "jobs/ping", {"message": test_message})
             await listener.wait_until_lost()
         finally:

@@ -277,8 +277,9 @@ class Connector:
         if key in self._loops:
             return self._loops[key]
         for other, _ in self._of_this_process():
-            if other.is_closed():
-                self._loops.pop((pid, other), None)
+            ended = self._loops.pop((pid, other), None) if other.is_closed() else None
+            if ended and isinstance(ended.pool, own_pool.OwnPool):
+                ended.pool.drop()
         is_portal = any(portal.loop is loop for portal in self._portals_of_this_process())
         is_for_blocking = is_portal and not self.is_blocking
         pool = None

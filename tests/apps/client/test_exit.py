@@ -53,6 +53,7 @@ OWN_LOOPS = """
 gc.disable()
 client, loop = awa.AsyncClient(), asyncio.new_event_loop()
 used = loop.run_until_complete(borrowed(client))
+loop.run_until_complete(client.insert({}, kind="mail"))
 loop.close()
 asyncio.new_event_loop().run_until_complete(borrowed(client))
 assert not is_open(*used)
@@ -60,7 +61,9 @@ assert not is_open(*used)
 
 STOPPED_LOOP = """
 client = awa.AsyncClient()
-asyncio.new_event_loop().run_until_complete(borrowed(client))
+for _ in range(3):
+    loop = asyncio.new_event_loop()
+    loop.run_until_complete(client.insert({}, kind="mail"))
 """
 
 CLOSED_LOOP = """
@@ -70,17 +73,17 @@ loop.close()
 """
 
 CONNECTING = """
-async def main():
-    is_connecting = asyncio.Event()
+async def url():
+    await asyncio.Event().wait()
 
-    async def url():
-        is_connecting.set()
-        await asyncio.Event().wait()
-
+async def main(turns):
     main.client = awa.AsyncClient(url)
     await main.client.pool.open()
-    await is_connecting.wait()
-asyncio.run(main())
+    for _ in range(turns):
+        await asyncio.sleep(0)
+
+for turns in range(8):
+    asyncio.run(main(turns))
 """
 
 FORKED = """

@@ -221,6 +221,6 @@ class FleetNode:
 @asynccontextmanager
 async def _untraced(borrowed: AbstractAsyncContextManager[Connection]) -> AsyncIterator[Connection]:
     """Use a connection of the application's client for background work."""
-    async with borrowed as conn:
-        with suppressed():
+    with suppressed():
+        async with borrowed as conn:
             yield conn

@@ -19,7 +19,7 @@ from awa.core.db import prepared, run
 from awa.core.db.dead_connections import disconnect, response_limit
 from awa.core.errors import AwaError
 from awa.core.support.waiting import wait
-from awa.core.telemetry.background import trace_only_jobs
+from awa.core.telemetry.background import trace_only_jobs, untraced
 
 PING_INTERVAL_S: Final = 60.0
 
@@ -47,7 +47,7 @@ class Listener:
 
     async def open(self, statement: str) -> psycopg.AsyncConnection[Any]:
         """Connect and run `statement`, which contains LISTEN. Raises psycopg.Error or AwaError."""
-        connection = await self._connect()
+        connection = untraced(await self._connect())
         # Pgpool-II looks like a direct connection, and can hang if a notification arrives during a
         # prepared statement.
         prepared.forbid(connection)

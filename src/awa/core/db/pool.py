@@ -32,7 +32,7 @@ from awa.core.db.own_pool import OwnPool, source_of
 from awa.core.db.source import Source
 from awa.core.db.urls import checked
 from awa.core.support.waiting import in_daemon_thread
-from awa.core.telemetry.background import suppressed, trace_only_jobs
+from awa.core.telemetry.background import suppressed, trace_only_jobs, traced_if_wanted, untraced
 
 CONNECT_TIMEOUT_S = 10.0
 POOL_TIMEOUT_S = 30.0
@@ -162,6 +162,8 @@ async def _set_up(
     Behind a pooler, most settings of the session would reach other programs. The isolation level is
     then set for each transaction, and JIT for each statement.
     """
+    conn = untraced(conn)
+    threshold, conn.prepare_threshold = conn.prepare_threshold, None
     if is_background:
         trace_only_jobs(conn)
     register_loaders(conn)
@@ -175,6 +177,8 @@ async def _set_up(
     backend_start_s[conn] = session["start_s"]
     if session["isolation"] not in READ_COMMITTED:
         run.needs_transaction.add(conn)
+    if session["own"] is not None or may_prepare:  # behind a pooler, only with `prepare=True`
+        conn.prepare_threshold = threshold
     if session["own"] is None:
         jit.connections.add(conn)
     elif may_prepare:
@@ -194,15 +198,15 @@ class connection:  # noqa: N801 (every job uses it, and a class is faster than a
         task = asyncio.current_task()
         requests = task.cancelling() if task is not None else 0
         with mapped_errors():
-            self._conn = await _borrow(self._pool, self._timeout_s)
+            self._conn, self._threshold = await _borrow(self._pool, self._timeout_s)
         # Before Python 3.12, `asyncio.wait_for` can lose a cancellation that arrives together with
         # the connection.
         if task is not None and task.cancelling() > requests:
-            await self._pool.putconn(self._conn)
+            await _give_back(self._pool, self._conn, self._threshold)
             raise asyncio.CancelledError
         self._outbox = forwarding.outboxes.get(self._conn) or forwarding.Outbox()
         self._outbox.is_open = True
-        return self._conn
+        return traced_if_wanted(self._conn)
 
     async def __aexit__(self, kind: Any, error: BaseException | None, trace: Any) -> None:
         if error is not None:
@@ -212,13 +216,13 @@ class connection:  # noqa: N801 (every job uses it, and a class is faster than a
                 if run.in_transaction(self._conn):
                     await self._conn.__aexit__(kind, error, trace)
                 if self._outbox.unsent and not isinstance(error, asyncio.CancelledError):
-                    await self._outbox.send(self._conn)
+                    await self._outbox.send(traced_if_wanted(self._conn))
             finally:
                 self._outbox.is_open = False
                 if error is not None and is_read_only(error):
                     await self._reconnect()
                 unreplicated = take_unreplicated_error(self._conn)
-                await self._pool.putconn(self._conn)
+                await _give_back(self._pool, self._conn, self._threshold)
         if isinstance(error, psycopg.Error):
             raise translate(error) from error
         if unreplicated is not None and error is None:
@@ -243,10 +247,11 @@ class first_in_line(connection):  # noqa: N801
             own_pool.IS_URGENT.reset(token)
 
 
-async def _borrow(pool: Pool, timeout_s: float | None) -> psycopg.AsyncConnection[Any]:
+async def _borrow(pool: Pool, timeout_s: float | None) -> tuple[run.Connection, int | None]:
     """Return a connection that the server hasn't closed. The pool replaces closed ones.
 
-    If the pool can't connect, the error names the cause.
+    If the pool can't connect, the error names the cause. Behind a pooler, a connection of the
+    application's pool prepares nothing until `_give_back` restores the returned threshold.
     """
     while True:
         try:
@@ -256,19 +261,27 @@ async def _borrow(pool: Pool, timeout_s: float | None) -> psycopg.AsyncConnectio
             if problem is None:
                 raise
             raise translate(problem) from timeout
+        threshold, may_be_closed = None, True
         try:
+            may_be_closed = has_input(conn)
             if not isinstance(pool, OwnPool):
                 register_dumpers(conn.adapters)  # it may have connected before Awa was loaded
                 jit.connections.add(conn)
-            if not has_input(conn):
-                return conn
-            await pool.check_connection(conn)
-            return conn
-        except psycopg.OperationalError:
-            await pool.putconn(conn)
-        except BaseException:
-            await pool.putconn(conn)
-            raise
+                if await prepared.is_unsafe(untraced(conn)):
+                    threshold, conn.prepare_threshold = conn.prepare_threshold, None
+            if may_be_closed:
+                await pool.check_connection(untraced(conn))
+            return conn, threshold
+        except BaseException as error:
+            await _give_back(pool, conn, threshold)
+            if not (may_be_closed and isinstance(error, psycopg.OperationalError)):
+                raise
+
+
+def _give_back(pool: Pool, conn: run.Connection, threshold: int | None) -> Awaitable[None]:
+    if threshold is not None:
+        conn.prepare_threshold = threshold
+    return pool.putconn(conn)
 
 
 def is_exhausted(pool: Pool, error: BaseException) -> bool:

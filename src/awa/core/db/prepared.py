@@ -6,10 +6,13 @@ runs any of it, so it can then be sent again, which an aborted transaction would
 
 import re
 from typing import Any, Final
-from weakref import WeakSet
+from weakref import WeakKeyDictionary, WeakSet
 
 import psycopg
 from psycopg import errors as pg
+from psycopg.rows import tuple_row
+
+from awa.core.db import catalog
 
 # Calls of functions with built-in parameter types, and statements about one lease. Their plans
 # depend on neither the parameters nor the number of jobs.
@@ -42,6 +45,7 @@ _NAME: Final = re.compile(r"/\* awa:(\S+)|[A-Z *]+(awa\.\w+)\(")
 PREPARE_AFTER_RUNS: Final = 5
 
 connections: Final[WeakSet[psycopg.AsyncConnection[Any]]] = WeakSet()
+_has_pooler: Final[WeakKeyDictionary[psycopg.AsyncConnection[Any], bool]] = WeakKeyDictionary()
 
 
 def allow(conn: psycopg.AsyncConnection[Any]) -> None:
@@ -56,6 +60,19 @@ def forbid(conn: psycopg.AsyncConnection[Any]) -> None:
     """Keep a connection from preparing statements, whatever options it was opened with."""
     connections.discard(conn)
     conn.prepare_threshold = None
+
+
+async def is_unsafe(conn: psycopg.AsyncConnection[Any]) -> bool:
+    """Return whether the application's idle connection would prepare statements behind a pooler."""
+    if conn.prepare_threshold is None:
+        return False
+    if conn not in _has_pooler:
+        async with conn.cursor(row_factory=tuple_row) as cursor:
+            await cursor.execute(catalog.text("db/server_pid"), prepare=False)
+            _has_pooler[conn] = await cursor.fetchone() != (conn.info.backend_pid,)
+        if not conn.autocommit:
+            await conn.commit()  # a rollback would drop the application's prepared statements
+    return _has_pooler[conn]
 
 
 def applies(conn: psycopg.AsyncConnection[Any], statement: object) -> bool:

@@ -246,6 +246,17 @@ SELECT count(*) = 3 AS found FROM pg_catalog.pg_attribute
    AND attname IN ('name', 'checksum', 'applied_at')
 
 
+-- name: assume_role
+-- Acts as another role for the rest of the session.
+-- params: role
+SELECT pg_catalog.set_config('role', %(role)s, false)
+
+
+-- name: server_pid
+-- Returns the id of the server process. Behind a pooler, the driver knows another one.
+SELECT pg_catalog.pg_backend_pid()
+
+
 -- name: begin_session
 -- Sets what the client relies on, and returns the default isolation level and the session's start.
 -- params: pid (the server process, as the driver knows it)

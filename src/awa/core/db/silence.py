@@ -15,7 +15,7 @@ from awa.core.db import dead_connections
 from awa.core.db.errors import translate
 from awa.core.db.run import Borrow, Connection
 from awa.core.errors import AwaError
-from awa.core.telemetry.background import suppressed
+from awa.core.telemetry.background import suppressed, untraced
 
 
 class Watched(Protocol):
@@ -51,7 +51,7 @@ async def _check(pool: Watched | None, probed_s: float) -> float:
     try:
         async with pool.probe() if pool.probe else await pool.connect() as probe:
             with dead_connections.response_limit(probe), suppressed():
-                await _replace(pool, probe, monotonic() - probed_s)
+                await _replace(pool, untraced(probe), monotonic() - probed_s)
     except (AwaError, psycopg.Error) as problem:
         message = "a statement sent to %s has no response yet, and checking on it failed: %s"
         dead_connections.log.warning(message, address, translate(problem))

@@ -10,7 +10,10 @@ from weakref import WeakKeyDictionary
 
 import psycopg
 
+from awa.core.db import assumed_role, catalog
+from awa.core.db.dead_connections import response_limit
 from awa.core.db.run import Connection
+from awa.core.telemetry.background import suppressed, untraced
 
 Configure = Callable[[Connection], Awaitable[None]]
 
@@ -56,9 +59,13 @@ class Source:
         conninfo, kwargs = await _value(self.conninfo), dict(await _value(self.kwargs) or {})
         if timeout_s:
             kwargs["connect_timeout"] = max(round(timeout_s), 1)
-        conn = await self.connection_class.connect(conninfo or "", **kwargs)
+        conninfo, role = assumed_role.split(conninfo or "")
+        conn = await self.connection_class.connect(conninfo, **kwargs)
         try:
             await conn.set_autocommit(True)
+            if role is not None:
+                with response_limit(conn), suppressed():
+                    await untraced(conn).execute(catalog.text("db/assume_role"), {"role": role})
             for configure in filter(None, (self.application_configure, self.configure)):
                 await configure(conn)
         except BaseException:

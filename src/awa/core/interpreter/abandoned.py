@@ -5,6 +5,7 @@ changes.
 """
 
 import asyncio
+import threading
 from collections.abc import Collection
 from contextlib import suppress
 from typing import Any
@@ -16,13 +17,21 @@ def abandon(tasks: Collection[asyncio.Task[Any]], loop: asyncio.AbstractEventLoo
         return
     # Before Python 3.12, waiting for an event with a time limit takes a second task.
     waits = [task for task in asyncio.all_tasks(loop) if _waits_for_event(task)]
+    is_over = loop.is_closed() or not threading.main_thread().is_alive()
     for task in (*tasks, *waits):
         task._log_destroy_pending = False  # type: ignore[attr-defined]
         with suppress(RuntimeError):  # the loop is closed
-            if loop.is_closed():
+            if loop.is_running():
+                if task in tasks:
+                    loop.call_soon_threadsafe(task.cancel)
+            elif task in tasks or is_over:
+                task.add_done_callback(_ignore_result)  # it fails if the loop runs again
                 task.get_coro().close()
-            elif task in tasks:
-                loop.call_soon_threadsafe(task.cancel)
+
+
+def _ignore_result(task: asyncio.Task[Any]) -> None:
+    if not task.cancelled():
+        task.exception()
 
 
 def _waits_for_event(task: asyncio.Task[Any]) -> bool:
