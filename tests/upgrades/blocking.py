@@ -3,8 +3,10 @@
 from awa.core.db.migrate import migrate
 from awa.core.db.pool import connect
 
-# These tables have a row for each queue, schedule, process or operation. All others may be large.
+# These tables have one row, or one for each queue, schedule, process or operation. All others may
+# be large.
 SMALL = [
+    "activity_state",
     "batch_operations",
     "cron_jobs",
     "granted_roles",
@@ -12,6 +14,7 @@ SMALL = [
     "leases",
     "queue_meta",
     "ring",
+    "rule_sweep",
     "runtimes",
     "schema_migrations",
     "schema_objects",
