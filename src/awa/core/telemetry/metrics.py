@@ -109,15 +109,16 @@ class _Values(Collector):
 
     def __init__(self, name: str, about: str, labels: Sequence[str], kind: str) -> None:
         self.name = name
-        self._about = about
-        self._labels = tuple(labels)
-        self._kind = kind
+        self._name = name.removesuffix("_total")
+        self._documentation = about
+        self._labelnames = tuple(labels)
+        self._type = kind
         self._values: dict[tuple[str, ...], float] = {} if labels else {(): 0.0}
         registry.register(self)
 
     def collect(self) -> Iterator[Metric]:
         """Yield the metric for Prometheus."""
-        metric = Metric(self.name.removesuffix("_total"), self._about, self._kind)
+        metric = Metric(self._name, self._documentation, self._type)
         for labels, value in self._samples():
             metric.add_sample(self.name, labels, value)
         yield metric
@@ -127,7 +128,7 @@ class _Values(Collector):
 
     def _samples(self) -> Iterator[tuple[dict[str, str], float]]:
         for values, value in self._values.copy().items():  # other threads may change them
-            yield dict(zip(self._labels, map(str, values), strict=True)), float(value)
+            yield dict(zip(self._labelnames, map(str, values), strict=True)), float(value)
 
 
 class Counter(_Values):
@@ -174,8 +175,8 @@ class Gauge(_Values):
         """Set the value, with a value for each label in order."""
         if captured := _captured.get():
             families, database = captured
-            labels = dict(zip(self._labels, values, strict=True), database=database)
-            family = Family(self.name, self._about, "gauge", "database", [])
+            labels = dict(zip(self._labelnames, values, strict=True), database=database)
+            family = Family(self.name, self._documentation, "gauge", "database", [])
             families.setdefault(self.name, family).samples.append((self.name, labels, value))
             return
         self._values[values] = value
@@ -205,7 +206,7 @@ class Gauge(_Values):
         return [
             otel.Observation(
                 value,
-                dict(zip(self._labels, values, strict=True))
+                dict(zip(self._labelnames, values, strict=True))
                 | ({"database": database} if database else {}),
             )
             for database, readings in self._readings.copy().items()
@@ -223,10 +224,12 @@ def _database() -> str:
 class Duration(Collector):
     """A histogram of durations in seconds. Its name ends with `_seconds`."""
 
+    _type = "histogram"
+
     def __init__(self, name: str, about: str, labels: Sequence[str] = ()) -> None:
         self._name = name
-        self._about = about
-        self._labels = tuple(labels)
+        self._documentation = about
+        self._labelnames = tuple(labels)
         self._lock = Lock()
         # By the labels' values: the count of each bucket, followed by the sum.
         self._values: dict[tuple[str, ...], list[float]] = {} if labels else {(): _no_durations()}
@@ -240,7 +243,7 @@ class Duration(Collector):
 
     def observe(self, seconds: float, *values: str) -> None:
         """Record a duration, with a value for each label in order."""
-        self._otel.record(seconds, dict(zip(self._labels, values, strict=True)))
+        self._otel.record(seconds, dict(zip(self._labelnames, values, strict=True)))
         with self._lock:
             numbers = self._values.get(values) or self._values.setdefault(values, _no_durations())
             numbers[bisect_left(DURATION_BUCKETS_S, seconds)] += 1
@@ -248,7 +251,7 @@ class Duration(Collector):
 
     def collect(self) -> Iterator[Metric]:
         """Yield the metric for Prometheus."""
-        metric = HistogramMetricFamily(self._name, self._about, labels=self._labels)
+        metric = HistogramMetricFamily(self._name, self._documentation, labels=self._labelnames)
         for values, (*counts, sum_s) in self._values.copy().items():
             metric.add_metric(values, list(zip(_BOUNDS, accumulate(counts), strict=True)), sum_s)
         yield metric
