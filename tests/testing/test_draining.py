@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 import awa
+from awa.core.db import catalog
 from awa.testing import DrainedTooMany, drain, drain_sync
 
 current: contextvars.ContextVar[str] = contextvars.ContextVar("current", default="")
@@ -176,6 +177,25 @@ async def test_paused_queue_is_not_drained(client: awa.AsyncClient, seen: list[s
     await client.pause_queue("steps")
     assert await drain(client, "steps") == []
     assert (await client.health_check())["workers"] == 0
+
+
+async def test_plain_job_takes_five_statements_however_many_queues_are_unused(
+    client: awa.AsyncClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def nothing() -> None:
+        pass
+
+    tasks = [client.task(kind=f"k{n}", queue=f"q{n}")(nothing) for n in range(10)]
+    names: list[str] = []
+    text = catalog.text
+    monkeypatch.setattr(catalog, "text", lambda name: names.append(name) or text(name))
+    counts = []
+    for jobs in (1, 1, 11):  # the first round fills the caches
+        await tasks[-1].enqueue_many(tasks[-1].draft() for _ in range(jobs))
+        names.clear()
+        assert len(await drain(client)) == jobs
+        counts.append(len(names))
+    assert counts[2] - counts[1] == 10 * 5  # pending work, used queues, claim, complete, read
 
 
 def test_blocking_drain_runs_jobs(database_url: str) -> None:

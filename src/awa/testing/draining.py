@@ -26,21 +26,25 @@ from awa.apps.worker.support.threads import Threads
 from awa.core.checks import QUEUE_DEFAULT, check_queue
 from awa.core.db import run
 from awa.core.db.pool import connection
+from awa.core.db.run import Connection
+from awa.core.engine.change import get_job
 from awa.core.engine.concurrency_keys import concurrency_of
 from awa.core.engine.maintaining.maintenance_tasks import promote
 from awa.core.engine.working import runtimes
 from awa.core.engine.working.claim import claim
 from awa.core.logs import Log
 from awa.core.options import check_run_at
+from awa.core.settings import Settings
 from awa.testing import django
 from awa.testing.clock import Clock
 from awa.testing.operations import finish_operations
 from awa.testing.running import Ran, attempted, build_result
-from awa.workflows.maintenance_tasks import do_chores
+from awa.workflows.maintenance_tasks import do_chores, undo_s_of
 from awa.workflows.service import advance_unread
 
 JOBS_MAX: Final = 1_000
 LATE_HANDLER_MAX_S: Final = 10.0
+UNCHECKED_MAX_QUEUES: Final = 3  # finding the used queues costs about as much as this many claims
 
 log = Log("awa")
 
@@ -130,7 +134,8 @@ async def drain(
             if recording.late_handler is not None:
                 await _outlast(client, attempt, recording.late_handler)
             await clock.move_next_attempt(client, attempt.row)
-            job = await client.get_job(attempt.row.job_id, large_args=True)
+            async with client.connection() as conn:
+                job = await get_job(conn, attempt.row.job_id)
             ran.append(build_result(attempt, job, ending, recording))
             if reraise and recording.exception is not None:
                 raise recording.exception
@@ -152,18 +157,20 @@ async def _next(
     client: AsyncClient, ledger: WorkerLedger, queues: list[str], clock: Clock
 ) -> Attempt | None:
     """Do the leader's work, and claim a job from the first queue that has one."""
-    await finish_operations(client, clock)
+    params = {"now": clock.now, "undo_s": undo_s_of(client.settings)}
     async with client.connection() as conn:
-        chores = partial(do_chores, conn, clock.fixed_now, settings=client.settings)
-        hurry = partial(run.count, conn, "workflows/hurry_chores")
-        has_chores = True
-        while has_chores:
-            while await chores() or (await hurry() and await chores()):
-                pass
-            await advance_unread(conn, clock.fixed_now)
-            has_chores = await chores() > 0  # of a workflow that has got its turn in a gather
+        ((has_operations, has_work),) = await run.tuples(conn, "testing/pending_work", params)
+    if has_operations:
+        await finish_operations(client, clock)
+        has_work = True
+    async with client.connection() as conn:
+        if has_work:
+            await _advance_workflows(conn, clock, client.settings)
         await clock.defer_early_jobs(conn)
-        await promote(conn, now=clock.now)
+        if has_work:
+            await promote(conn, now=clock.now)
+        if len(queues) > UNCHECKED_MAX_QUEUES:
+            queues = await run.value(conn, "testing/used_queues", {"queues": queues})
         for queue in queues:
             more = True
             while more:
@@ -172,6 +179,18 @@ async def _next(
                     return Attempt(clock.as_claimed(claimed.jobs[0]), ledger, monotonic())
                 more = claimed.more
     return None
+
+
+async def _advance_workflows(conn: Connection, clock: Clock, settings: Settings) -> None:
+    """Do the chores of workflows, and wake those that can continue."""
+    chores = partial(do_chores, conn, clock.fixed_now, settings=settings)
+    hurry = partial(run.count, conn, "workflows/hurry_chores")
+    has_chores = True
+    while has_chores:
+        while await chores() or (await hurry() and await chores()):
+            pass
+        await advance_unread(conn, clock.fixed_now)
+        has_chores = await chores() > 0  # of a workflow that has got its turn in a gather
 
 
 @asynccontextmanager

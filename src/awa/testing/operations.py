@@ -27,8 +27,6 @@ async def finish_operations(client: AsyncClient, clock: Clock) -> None:
     Raises `Conflict` if an operation could run, but makes no progress.
     """
     async with client.connection() as conn:
-        if not await run.value(conn, "testing/has_operations"):
-            return
         await clock.defer_early_jobs(conn)
         await run.count(conn, "testing/hurry_trials")
     await _run_steps(client, clock)

@@ -64,11 +64,30 @@ UPDATE awa.deferred_jobs d
  WHERE d.job_id = %(id)s AND d.state IN ('retryable', 'scheduled')
 
 
--- name: has_operations
--- Returns whether an operation is active, or may have left jobs held.
+-- name: pending_work
+-- Returns whether an operation is active or may have left jobs held, and whether the leader has
+-- workflows to advance or jobs to promote.
 -- bound: the operations of a test
--- params: none
-SELECT EXISTS (SELECT FROM awa.batch_operations o WHERE o.finalized_at IS NULL OR o.hold_jobs)
+-- params: now (the time of the test; null: the clock), undo_s (null: as stored)
+SELECT EXISTS (SELECT FROM awa.batch_operations o WHERE o.finalized_at IS NULL OR o.hold_jobs),
+       EXISTS (SELECT FROM awa.workflow_chores)
+           OR EXISTS (SELECT FROM awa.workflow_inbox i WHERE i.unread)
+           OR EXISTS (SELECT FROM awa.deferred_jobs d WHERE d.state IN ('scheduled', 'retryable')
+                         AND d.run_at <= coalesce(%(now)s::timestamptz, statement_timestamp()))
+           OR (%(undo_s)s::float8 <> awa.workflow_undo_s()) IS TRUE
+
+
+-- name: used_queues
+-- Returns those of the queues in which a job is stored, in the given order.
+-- index: ready_entries (lane_id, lane_seq), deferred_jobs (queue, job_id)
+-- params: queues
+SELECT ARRAY(SELECT q.queue FROM unnest(%(queues)s::text[]) WITH ORDINALITY q(queue, ord)
+              WHERE (SELECT true FROM awa.lanes l,
+                            LATERAL (SELECT FROM awa.ready_entries e WHERE e.lane_id = l.lane_id
+                                      LIMIT 1) entry
+                      WHERE l.queue = q.queue LIMIT 1)
+                 OR EXISTS (SELECT FROM awa.deferred_jobs d WHERE d.queue = q.queue)
+              ORDER BY q.ord)
 
 
 -- name: hurry_trials
