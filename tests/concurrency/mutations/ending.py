@@ -56,8 +56,8 @@ MUTATIONS = (
         test_ending_twice.test_finish_waits_for_a_single_completion_and_changes_nothing,
     ),
     Mutation(
-        "a single completion leaves a job with a key to the general function",
-        (Rewrite("lanes/attempts", "IF is_keyed THEN", "IF false THEN"),),
+        "a single completion releases a unique key",
+        (Rewrite("lanes/attempts", "k.key = held_key AND", "false AND"),),
         test_ending_twice.test_single_completion_releases_a_unique_key,
     ),
     Mutation(

@@ -106,5 +106,16 @@ async def test_job_with_a_free_key_skips_the_steps_that_it_does_not_need(
     assert not called & {"admit", "wake_leader"}
     async with called_functions(world.conn) as called:
         await world.finish(await world.claim())
-    assert "finish_with_outcomes" in called
+    assert "complete" in called
     assert not called & {"append_heads", "next_parked", "store_deferred", "announce_finished"}
+
+
+@pytest.mark.lanes
+async def test_single_unique_job_completes_without_the_general_function(world: World) -> None:
+    await world.enqueue_unique()
+    attempts = await world.claim()
+    async with called_functions(world.conn) as called:
+        await world.finish(attempts)
+    assert "complete_one" in called
+    assert "finish_with_outcomes" not in called
+    assert await world.holder() is None

@@ -359,3 +359,35 @@ async def test_completed_unique_job_that_holds_no_key_needs_no_row(world: World)
     (rows,) = await world.fetch("SELECT count(*) FROM awa.finished_jobs")
     assert rows == 0
     assert await world.state(job) == "completed"
+
+
+async def test_late_completion_leaves_the_key_to_the_retry(world: World) -> None:
+    job = await world.enqueue_unique()
+    attempts = await world.claim()
+    await world.rescue(stale_after_s=-1.0)
+    assert await world.finish(attempts) == {}
+    assert await world.holder() == job
+
+
+async def test_completion_leaves_the_key_to_a_job_that_has_taken_it(world: World) -> None:
+    await world.enqueue_unique(by_states=WAITS_ONLY)
+    attempts = await world.claim()
+    other = await world.enqueue_unique(by_states=WAITS_ONLY)
+    await world.finish(attempts)
+    assert await world.holder() == other
+
+
+async def test_completed_unique_job_keeps_the_metadata_that_it_has_saved(world: World) -> None:
+    job = await world.enqueue_unique()
+    attempts = await world.claim()
+    await world.heartbeat(attempts, metadata=[{"a": 1}])
+    await world.finish(attempts)
+    assert (await engine.get_job(world.conn, job)).metadata == {"a": 1}
+    assert await world.holder() is None
+
+
+async def test_completed_unique_job_passes_on_its_concurrency_key(world: World) -> None:
+    await world.conn.execute("SELECT awa.enqueue('k', unique_opts => '{}', concurrency_key => 'k')")
+    following = await world.enqueue_keyed()
+    await world.finish(await world.claim())
+    assert await world.claim_ids() == following

@@ -74,12 +74,14 @@ END $$;
 -- another runtime or slot.
 -- moves: running -> completed
 -- index: lane_claims (lane_id, claim_no), attempt_closures (lane_id, claim_no),
---        attempts primary key
+--        ready_entries (lane_id, lane_seq), attempts and unique_keys primary keys
 CREATE OR REPLACE FUNCTION awa.complete_one(
     p_runtime uuid, p_slot smallint, p_lane int, p_claim_no bigint, p_seq bigint) RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     is_keyed boolean;
+    holder bigint;
+    held_key bytea;  -- set if the job needs only a closure and the release of this unique key
 BEGIN
     SELECT c.keyed @> p_seq INTO is_keyed FROM awa.lane_claims c
       WHERE c.slot = p_slot AND c.lane_id = p_lane AND c.claim_no = p_claim_no
@@ -90,8 +92,16 @@ BEGIN
     IF current_setting('awa.pause_points', true) <> '' THEN
         PERFORM awa.pause_point('finish.after_locks');
     END IF;
-    -- A new statement, so that it sees a closure committed before the lock was granted.
     IF is_keyed THEN
+        SELECT job.job_id, awa.held_key(job.unique_key, lane.queue) INTO holder, held_key
+          FROM awa.claimed_row(p_slot, p_lane, p_seq, p_slot) job, awa.lanes lane
+         WHERE lane.lane_id = p_lane AND job.concurrency_key IS NULL AND job.parent_step IS NULL
+           AND NOT awa.is_debounced(job.unique_key)
+           AND NOT awa.holds_key_in(job.unique_key, 'completed')
+           AND NOT EXISTS (SELECT FROM awa.attempts a WHERE a.lane_seq = p_seq);
+    END IF;
+    -- A new statement, so that it sees a closure committed before the lock was granted.
+    IF is_keyed AND held_key IS NULL THEN
         PERFORM FROM awa.finish_with_outcomes(
             pg_current_xact_id(), p_runtime, ARRAY[p_lane], ARRAY[p_claim_no], ARRAY[p_seq],
             '{completed}', NULL, NULL, NULL, NULL, p_slot);
@@ -106,7 +116,11 @@ BEGIN
     IF NOT FOUND THEN
         RETURN false;
     END IF;
-    DELETE FROM awa.attempts a WHERE a.lane_seq = p_seq;
+    IF held_key IS NULL THEN
+        DELETE FROM awa.attempts a WHERE a.lane_seq = p_seq;
+    ELSE
+        DELETE FROM awa.unique_keys k WHERE k.key = held_key AND k.job_id = holder;
+    END IF;
     IF awa.is_awaited() THEN
         PERFORM awa.announce_attempts(ARRAY[p_lane], ARRAY[p_seq]);
     END IF;
