@@ -169,7 +169,7 @@ END $$;
 -- bound: the older jobs of the keys; a locked one is left until it is promoted
 -- A job in a lane runs before the newer one anyway. One that continues after a callback stays too.
 CREATE OR REPLACE FUNCTION awa.cancel_superseded(p_keys bytea[]) RETURNS void
-LANGUAGE plpgsql VOLATILE
+LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_generic_plan
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
     older record;
