@@ -69,7 +69,9 @@ class MemoryStore:
 
     async def load(self, job_id: int, max_bytes: int) -> Journal:
         """Return a copy of the journal."""
-        return deepcopy(self._journal)
+        # The values of entries never change, and each step loads the journal again.
+        entries = {key: replace(entry) for key, entry in self._journal.entries.items()}
+        return replace(deepcopy(replace(self._journal, entries={})), entries=entries)
 
     async def ended_at(self, job_ids: Sequence[int]) -> Mapping[int, float]:
         """Return no times, so that children end in the order of their calls."""
