@@ -167,7 +167,13 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
         *about_values(facts["rule_values"]),
         *_stranded(facts["stranded"]),
         *about_processes(responding),
-        *_blocked([row for row in responding if row["blocked_s"]]),
+        *_blocked(
+            [
+                row
+                for row in responding
+                if row["blocked_s"] and row["blocked_by"] != runtimes.STALLED_LOG
+            ]
+        ),
         *queue_findings.about_queues(facts, backlogs),
         *queue_findings.about_unknown_kinds(queue_findings.unknown_kinds(facts), facts["now"]),
         *flood_findings.about_tags(facts["tags"], facts["rules"]),
