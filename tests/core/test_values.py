@@ -71,6 +71,7 @@ def test_row_is_converted_to_an_operation() -> None:
             "max_rows_per_second": None,
             "max_jobs": None,
             "paused_from": None,
+            "submitted_at": NOW,
             "started_at": NOW,
             "undo_of": None,
             "updated_at": NOW,

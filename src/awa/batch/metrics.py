@@ -1,5 +1,7 @@
 """The metrics of batch operations."""
 
+from uuid import UUID
+
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.telemetry.metrics import Counter, Duration, Gauge
@@ -18,12 +20,12 @@ FINALIZED = Counter(
 )
 
 
-async def count_operations(conn: Connection) -> None:
-    """Add the submissions and ends that no leader has counted yet.
+async def count_operations(conn: Connection, only: UUID | None = None) -> None:
+    """Add the submissions and ends that no leader has counted yet, or those of one operation.
 
     The leader counts them all, because commands and SQL have no metrics of their own.
     """
-    for row in await run.rows(conn, "running/meter"):
+    for row in await run.rows(conn, "running/meter", {"id": only}):
         if row["is_end"]:
             FINALIZED.add(1, row["op_kind"], row["state"])
         else:

@@ -193,6 +193,7 @@ class BatchOperation:
     max_rows_per_second: int | None
     max_jobs: int | None
     paused_from: OperationState | None
+    submitted_at: datetime
     started_at: datetime | None
     updated_at: datetime
     undo_of: UUID | None = None

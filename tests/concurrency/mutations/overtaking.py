@@ -7,7 +7,7 @@ from tests.concurrency.stage import Rewrite
 MUTATIONS = (
     Mutation(
         "a hold with a higher priority keeps its jobs before its first step",
-        (Rewrite("running/next", "OR e.hold_jobs AND e.is_due", "OR false AND e.is_due"),),
+        (Rewrite("running/next", "e.hold_jobs AND e.is_due", "false AND e.is_due"),),
         races.test_move_leaves_the_jobs_of_a_paused_hold_with_a_higher_priority,
     ),
     Mutation(

@@ -1,7 +1,6 @@
 -- name: active_operations
 -- Returns the operations that can still change jobs, the oldest first.
--- index: the partial index of active operations
--- bound: the active operations
+-- index: batch_operations_order
 -- params: limit
 SELECT o.*, (o.not_before > clock_timestamp()) IS TRUE AS is_scheduled,
        o.previewed_at IS NOT NULL AS is_previewed

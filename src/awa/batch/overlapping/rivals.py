@@ -6,6 +6,7 @@ the same two requests. So the terminal and the console ask, and a program gets a
 
 from collections.abc import Collection
 from dataclasses import replace
+from datetime import datetime
 from time import monotonic
 from uuid import UUID
 
@@ -46,9 +47,13 @@ async def refuse(
     jobs: Candidates,
     priority: int,
     *,
-    decided: Collection[UUID],
+    decided: Collection[UUID] = (),
+    submitted_at: datetime | None = None,
 ) -> None:
-    """Raise `TurnUndecided` if a cancellation has a rival for whom no order was `decided`."""
+    """Raise `TurnUndecided` if a cancellation has a rival for whom no order was `decided`.
+
+    If it is stored already, only operations from before `submitted_at` are rivals.
+    """
     if not isinstance(operation.spec, Cancel):
         return
     own = replace(Footprint.of(operation), is_confirmed=True)
@@ -56,6 +61,7 @@ async def refuse(
     async for other in other_operations.comparable(conn, await other_operations.read(conn)):
         may_be_rival = (
             other.operation.id not in decided
+            and (submitted_at is None or other.operation.submitted_at < submitted_at)
             and other.footprint.can_take_from(own)
             and has_two_readings(own, priority, other)
         )

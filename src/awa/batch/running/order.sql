@@ -9,13 +9,26 @@ SELECT j.id FROM (SELECT * FROM awa.job_places k WHERE k.id = ANY (ARRAY({chunk}
 
 -- name: end_waits
 -- Ends the waits for operations that have changed their state, or no longer come first.
--- index: the partial index of active operations, and the indexes of awa.still_waits
--- bound: the active operations
+-- index: batch_operations_waiting, and the indexes of awa.still_waits
+-- bound: the operations that wait; one call of awa.still_waits for most that wait for the same one
 -- The next step compares them again. An operation that is locked keeps waiting until then.
+-- A wait that continues for any operation of a priority (a null ID) needs no further check, unless
+-- the awaited operation waits in turn for one that went first.
+WITH waits AS MATERIALIZED (
+    SELECT o.priority, o.waits_for, array_agg(o.id) AS ids FROM awa.batch_operations o
+     WHERE o.state IN ('pending', 'running', 'paused') AND o.waits_for IS NOT NULL
+     GROUP BY o.priority, o.waits_for
+), doubtful AS MATERIALIZED (
+    SELECT unnest(w.ids) AS id FROM waits w
+     WHERE NOT awa.still_waits(NULL, w.priority, w.waits_for)
+        OR (SELECT other.waits_for ? 'reason' FROM awa.batch_operations other
+             WHERE other.id = (w.waits_for ->> 'id')::uuid)
+)
 UPDATE awa.batch_operations b SET waits_for = NULL
  WHERE b.id = ANY (ARRAY(
        SELECT o.id FROM awa.batch_operations o
-        WHERE o.state IN ('pending', 'running', 'paused') AND o.waits_for IS NOT NULL
+        WHERE o.id = ANY (ARRAY(SELECT id FROM doubtful))
+          AND o.state IN ('pending', 'running', 'paused') AND o.waits_for IS NOT NULL
           AND NOT awa.still_waits(o.id, o.priority, o.waits_for)
           FOR NO KEY UPDATE SKIP LOCKED))
 
@@ -89,17 +102,6 @@ SELECT ARRAY(
 SELECT i.job_id FROM awa.batch_operation_items i
  WHERE i.operation_id = %(id)s AND i.job_id > %(after)s AND i.state = 'pending'
  ORDER BY i.job_id LIMIT %(rows)s
-
-
--- name: not_earlier
--- Returns an active operation, and those that were submitted after it.
--- index: the partial index of active operations
--- bound: the active operations
--- params: id
-SELECT ARRAY(SELECT o.id FROM awa.batch_operations o
-              WHERE o.state IN ('pending', 'scanning', 'running', 'paused')
-                AND o.submitted_at >= (SELECT own.submitted_at FROM awa.batch_operations own
-                                        WHERE own.id = %(id)s))
 
 
 -- name: overtake

@@ -107,44 +107,59 @@ SELECT o.processed / extract(epoch FROM o.finalized_at - o.started_at)::float8 A
 -- name: next
 -- Locks the operation that the runner should continue next, so that its steps never overlap. Also
 -- returns whether it passes others, and the three lists of order.py's Neighbours.
--- index: the partial index of active operations, batch_operation_holds (released_at IS NULL)
--- bound: the active operations
+-- index: batch_operations_line, batch_operations_order, the partial index of active operations,
+--        batch_operations_holding, overtaken_operations_by_overtaken,
+--        batch_operation_holds (released_at IS NULL)
+-- bound: the operations up to the last one that has a place, or that may pass; its neighbours
 -- params: only (an id, which waits neither for not_before nor for others; null: any), stepping (ids
 --         whose step is still running), now (null: the clock), and time_shares.py's: side_by_side
---         (the number of places), may_pass, small_jobs, used_ids and used (their times)
+--         (the number of places), may_pass, small_jobs, used_ids and used (their times), long_ids,
+--         front (a number of operations); stopping (the kinds that may stop jobs)
 -- Only the highest priority runs. Operations in progress get the places first, and the one that
 -- waited longest has its turn. Waiting and paused operations don't count. Cancelled ones are ended
 -- first, even while all operations are held. The state may change during the wait for the lock, but
 -- a hold can't, because steps take running/switch_shared first.
-WITH due AS (
-    SELECT o.id, o.updated_at, o.submitted_at,
+-- The clock has a CTE of its own, because a volatile function would materialize the others.
+WITH clock AS MATERIALIZED (
+    SELECT coalesce(%(now)s::timestamptz, clock_timestamp()) AS now
+), line AS NOT MATERIALIZED (
+    SELECT o.id, o.updated_at, o.submitted_at, o.priority, o.state <> 'cancelling' AS continues,
+           o.state = 'pending' AS is_new,
            coalesce(o.total_matched, 0) - o.processed - o.skipped - o.errored AS jobs_left,
-           row_number() OVER (ORDER BY o.state = 'cancelling' DESC, o.priority, o.state = 'pending',
-                                       o.submitted_at, o.id) <= %(side_by_side)s AS has_place
+           o.id = coalesce(%(only)s::uuid, o.id) AND o.id <> ALL (%(stepping)s::uuid[])
+           AND (o.state = 'cancelling'
+                OR (coalesce(greatest(o.wait_until, o.paced_until,
+                                      CASE WHEN %(only)s::uuid IS NULL THEN o.not_before END)
+                             <= (SELECT now FROM clock), true)
+                    AND (o.waits_for IS NULL OR o.id = %(only)s::uuid)
+                    AND NOT EXISTS (SELECT FROM awa.batch_operation_holds h
+                                     WHERE h.released_at IS NULL))) AS is_due
       FROM awa.batch_operations o
      WHERE o.state IN ('pending', 'scanning', 'running', 'cancelling')
-       AND o.id = coalesce(%(only)s::uuid, o.id) AND o.id <> ALL (%(stepping)s::uuid[])
-       AND (o.state = 'cancelling'
-            OR (coalesce(greatest(o.wait_until, o.paced_until,
-                                  CASE WHEN %(only)s::uuid IS NULL THEN o.not_before END)
-                         <= coalesce(%(now)s::timestamptz, clock_timestamp()), true)
-                AND (o.waits_for IS NULL OR o.id = %(only)s::uuid)
-                AND NOT EXISTS (SELECT FROM awa.batch_operation_holds h
-                                 WHERE h.released_at IS NULL)))
-     ORDER BY o.state = 'cancelling' DESC, o.priority
+), placed AS MATERIALIZED (
+    SELECT * FROM (SELECT * FROM line WHERE is_due
+                    ORDER BY continues, priority, is_new, submitted_at, id
+                    LIMIT %(side_by_side)s) first
+     ORDER BY continues, priority
      FETCH FIRST ROW WITH TIES
+), front AS NOT MATERIALIZED (
+    SELECT * FROM line ORDER BY continues, priority, is_new, submitted_at, id
+     LIMIT (SELECT %(front)s::int
+             WHERE NOT EXISTS (SELECT FROM placed WHERE id = ANY (%(long_ids)s::uuid[])))
 ), choice AS MATERIALIZED (
-    SELECT (SELECT k.id FROM due k WHERE k.has_place ORDER BY k.updated_at, k.id LIMIT 1) AS turn,
-           (SELECT k.id FROM due k
-             WHERE %(may_pass)s AND k.jobs_left <= greatest(
-                       %(small_jobs)s, (SELECT max(p.jobs_left) / 2 FROM due p WHERE p.has_place))
-             ORDER BY k.has_place,
+    SELECT (SELECT k.id FROM placed k ORDER BY k.updated_at, k.id LIMIT 1) AS turn,
+           (SELECT k.id FROM front k
+             WHERE %(may_pass)s AND k.is_due
+               AND (k.continues, k.priority) = (SELECT continues, priority FROM placed LIMIT 1)
+               AND k.jobs_left <= greatest(%(small_jobs)s, (SELECT max(jobs_left) / 2 FROM placed))
+             ORDER BY k.id IN (SELECT id FROM placed),
                       (%(used)s::bigint[])[array_position(%(used_ids)s::uuid[], k.id)] NULLS FIRST,
                       k.submitted_at DESC
              LIMIT 1) AS passing
-), active AS MATERIALIZED (
-    SELECT id, state, priority, submitted_at, not_before, hold_jobs, waits_for,
-           (not_before > coalesce(%(now)s::timestamptz, clock_timestamp())) IS NOT TRUE AS is_due,
+), active AS NOT MATERIALIZED (
+    SELECT id, op_kind, state, priority, submitted_at, hold_jobs, waits_for,
+           greatest(submitted_at, not_before) AS begins_at,
+           (not_before > (SELECT now FROM clock)) IS NOT TRUE AS is_due,
            jsonb_build_object('id', id, 'op_kind', op_kind, 'state', state, 'priority', priority,
                               'is_listed', coalesce(paused_from, state) = 'running',
                               'is_requested', (approval ->> 'state' = 'requested') IS TRUE)
@@ -152,20 +167,40 @@ WITH due AS (
       FROM awa.batch_operations
      WHERE state IN ('pending', 'scanning', 'running', 'paused') AND %(only)s::uuid IS NULL
 )
+-- Only the steps that begin an operation or change jobs have to know the neighbours. Overtaking
+-- keeps an operation from taking jobs out of a hold, which a cancellation never does.
 SELECT o.*, o.id <> (SELECT turn FROM choice) AS has_passed,
        ARRAY(SELECT e.summary FROM active e
-              WHERE e.state <> 'paused' AND e.priority <= o.priority
-                AND (greatest(e.submitted_at, e.not_before), e.submitted_at, e.id)
+              WHERE o.state IN ('pending', 'running')
+                AND e.state <> 'paused' AND e.priority <= o.priority
+                AND e.begins_at <= greatest(o.submitted_at, o.not_before)
+                AND (e.begins_at, e.submitted_at, e.id)
                     < (greatest(o.submitted_at, o.not_before), o.submitted_at, o.id)
                 AND NOT awa.has_overtaken(o.id, e.id) AND NOT awa.is_held_up_by(e.waits_for, o.id)
-              ORDER BY greatest(e.submitted_at, e.not_before) DESC, e.submitted_at DESC) AS earlier,
+              ORDER BY e.begins_at DESC, e.submitted_at DESC) AS earlier,
        ARRAY(SELECT e.summary FROM active e
-              WHERE o.hold_jobs AND (e.submitted_at, e.id) < (o.submitted_at, o.id)
+              WHERE o.hold_jobs AND o.state IN ('pending', 'running')
+                -- Naming each priority lets the index skip the newer operations.
+                AND e.priority = ANY ('{1,2,3,4}') AND e.submitted_at <= o.submitted_at
+                AND (e.submitted_at, e.id) < (o.submitted_at, o.id)
+                AND NOT awa.kind_is(e.op_kind, 'cancels')
                 AND NOT awa.has_overtaken(o.id, e.id)) AS older,
-       ARRAY(SELECT e.summary || jsonb_build_object('has_overtaken', has_overtaken)
-               FROM active e, awa.has_overtaken(e.id, o.id) has_overtaken
-              WHERE (e.submitted_at, e.id) > (o.submitted_at, o.id)
-                AND (has_overtaken OR e.hold_jobs AND e.is_due AND e.priority <= o.priority)
+       ARRAY(SELECT e.summary || jsonb_build_object('has_overtaken', first.has_overtaken)
+               FROM (SELECT id, bool_or(has_overtaken) AS has_overtaken
+                       FROM (SELECT operation_id AS id, true AS has_overtaken
+                               FROM awa.overtaken_operations WHERE overtaken_id = o.id
+                             UNION ALL
+                             SELECT e.id, false FROM active e
+                              WHERE e.hold_jobs AND e.is_due AND e.priority < o.priority
+                             UNION ALL
+                             -- Within a priority, only an operation that stops jobs goes first.
+                             SELECT e.id, false FROM active e
+                              WHERE e.is_due AND e.hold_jobs AND e.priority = o.priority
+                                AND e.op_kind = ANY (%(stopping)s::text[])) candidate
+                      GROUP BY id) first
+              CROSS JOIN LATERAL (SELECT * FROM active WHERE id = first.id OFFSET 0) e
+              WHERE o.state = 'running' AND NOT awa.kind_is(o.op_kind, 'cancels')
+                AND (e.submitted_at, e.id) > (o.submitted_at, o.id)
               ORDER BY e.submitted_at) AS newer
   FROM (SELECT b FROM awa.batch_operations b
          WHERE b.id = (SELECT coalesce(passing, turn) FROM choice)
@@ -232,15 +267,20 @@ SELECT t.items FROM awa.batch_operation_totals t
 -- name: meter
 -- Returns each submission and each end of an operation once. The record of a rule has neither.
 -- index: the partial index of active operations, batch_operations (finalized_at), primary keys
--- bound: the active operations, and those that ended in the last hour
+-- bound: one operation; or the active ones, and those that ended in the last hour
+-- params: id (null: all)
 WITH unmetered AS MATERIALIZED (
     SELECT o.id, o.op_kind, o.state, e.is_end
       FROM awa.batch_operations o, unnest(ARRAY[false, true]) e(is_end)
      WHERE o.id = ANY (ARRAY(
-               SELECT id FROM awa.batch_operations
-                WHERE state IN ('pending', 'scanning', 'running', 'paused', 'cancelling')
+               SELECT %(id)s::uuid
                UNION ALL
-               SELECT id FROM awa.batch_operations WHERE finalized_at > now() - interval '1 hour'))
+               SELECT id FROM awa.batch_operations
+                WHERE %(id)s::uuid IS NULL
+                  AND state IN ('pending', 'scanning', 'running', 'paused', 'cancelling')
+               UNION ALL
+               SELECT id FROM awa.batch_operations
+                WHERE %(id)s::uuid IS NULL AND finalized_at > now() - interval '1 hour'))
        AND (o.finalized_at IS NOT NULL OR NOT e.is_end)
        AND (o.hold_jobs OR NOT EXISTS (SELECT FROM awa.rules r WHERE r.id = o.id OFFSET 0))
        AND NOT EXISTS (SELECT FROM awa.metered_operations m

@@ -20,6 +20,7 @@ from awa.batch import metrics
 from awa.batch.erasing import last_phase
 from awa.batch.gates import approval, indirect_stops
 from awa.batch.gates.descendants import count_descendants
+from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
 from awa.batch.operation import BatchOperation, OperationState, operation_from_row
 from awa.batch.overlapping import rivals
 from awa.batch.records import read as batch
@@ -82,7 +83,7 @@ class StepContext:
             now=self.now,
         )
         if self.is_leader and after is not OperationState.RUNNING:
-            await metrics.count_operations(conn)
+            await metrics.count_operations(conn, operation.id)
         return updated
 
     async def fail(self, conn: Connection, operation: BatchOperation, why: str) -> BatchOperation:
@@ -108,6 +109,7 @@ async def enter(
 ) -> LockedOperation | None:
     """Begin a step, and lock the operation whose turn it is. Returns None if none is due."""
     params = shares.params() | {"only": only, "stepping": list(stepping), "now": context.now}
+    params["stopping"] = list(KINDS_WITHOUT_RUNS)
     *_, due_rows = await context.guard.enter(
         conn,
         (run.statement("running/by_index"), None),
@@ -126,11 +128,12 @@ async def rivalry(conn: Connection, operation: BatchOperation) -> str | None:
     """Return why a cancellation that SQL has submitted can't begin behind an earlier operation."""
     if not operation.cursor.get("checks_rivals") or approval.is_requested(operation.approval):
         return None
-    not_earlier = await run.value(conn, "running/not_earlier", {"id": operation.id})
     try:
         parsed = ParsedOperation.of(operation)
         jobs = candidates(parsed.spec, parsed.filter)
-        await rivals.refuse(conn, parsed, jobs, operation.priority, decided=not_earlier)
+        await rivals.refuse(
+            conn, parsed, jobs, operation.priority, submitted_at=operation.submitted_at
+        )
     except ValidationError as problem:
         return problem.message
     except Conflict as conflict:

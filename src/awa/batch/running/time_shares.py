@@ -5,6 +5,9 @@ credit for *passing*, which goes to the operation that has used the least time. 
 doesn't wait for the oldest ones to end, and takes at most twice as long as it would alone. The
 oldest operations keep half of the time, however many others pass them.
 
+An operation is compared with each one that it passes. So those at the end of a long line pass only
+while a long operation holds the line up.
+
 Nothing is estimated. The times are in the leader's memory, and the next leader starts from zero.
 """
 
@@ -20,6 +23,9 @@ SMALL_MAX_JOBS: Final = 5_000
 DEBT_MAX_CHUNKS: Final = 1.0
 # The longest time for which the oldest operations get no step.
 CREDIT_MAX_CHUNKS: Final = 100.0
+# The operations that may pass while none with a place has used `LONG_MIN_CHUNKS`.
+FRONT_MAX_OPERATIONS: Final = 20
+LONG_MIN_CHUNKS: Final = 10
 REMEMBERED_MAX_OPERATIONS: Final = 200
 
 
@@ -41,6 +47,8 @@ class TimeShares:
             "small_jobs": SMALL_MAX_JOBS,
             "used_ids": list(used),
             "used": list(used.values()),
+            "long_ids": [key for key, chunks in used.items() if chunks >= LONG_MIN_CHUNKS],
+            "front": FRONT_MAX_OPERATIONS,
         }
 
     def took(self, operation_id: UUID, seconds: float, *, has_passed: bool) -> None:

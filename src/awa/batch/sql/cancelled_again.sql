@@ -113,16 +113,19 @@ BEGIN
 END $$;
 
 -- Returns from when on an undo can restart jobs that other searches have cancelled, or null.
--- bound: the operations and the rules
+-- index: batch_operations (submitted_at, id), rules_except_holds
+-- bound: the operations up to the oldest such one, and the rules other than holds
 CREATE OR REPLACE FUNCTION awa.others_cancel_since(p_search jsonb) RETURNS timestamptz
-LANGUAGE sql STABLE
-    RETURN least((SELECT min(least(other.started_at, other.submitted_at))
+LANGUAGE sql STABLE SET enable_sort = off
+    RETURN least((SELECT least(other.started_at, other.submitted_at)
                     FROM awa.batch_operations other
                    WHERE other.processed > 0
                      AND (awa.kind_is(other.op_kind, 'cancels') OR other.undo_of IS NOT NULL)
-                     AND (other.op_kind <> 'cancel' OR other.filter <> p_search)),
-                 (SELECT min(rule.created_at) FROM awa.rules rule
-                   WHERE rule.action = 'cancel' AND rule.closed_at IS NULL));
+                     AND (other.op_kind <> 'cancel' OR other.filter <> p_search)
+                   ORDER BY other.submitted_at LIMIT 1),
+                 (SELECT min(rule.created_at) FROM (
+                      SELECT created_at FROM awa.rules
+                       WHERE action = 'cancel' AND closed_at IS NULL OFFSET 0) rule));
 
 -- Returns the latest operation that has selected a cancelled job too, and isn't undone, or null.
 -- After the undo of its undo, that is the operation to undo next.

@@ -30,7 +30,7 @@ BEGIN
 END $$;
 
 -- Returns the operations that may have changed jobs since a time.
--- index: the partial index of active operations, batch_operations (finalized_at)
+-- index: batch_operations_begun, batch_operations (finalized_at)
 CREATE OR REPLACE FUNCTION awa.operations_since(p_since timestamptz)
 RETURNS SETOF awa.batch_operations
 LANGUAGE plpgsql STABLE AS $$
@@ -191,7 +191,8 @@ BEGIN
       FROM awa.rules rule, unnest(fields) key,
            LATERAL (SELECT * FROM awa.rule_jobs entry
                      WHERE entry.rule_id = rule.id AND entry.job_id = ANY (p_ids) OFFSET 0) ruled
-     WHERE rule.created_at > p_since AND rule.spec ?| fields AND rule.spec ? key
+     WHERE rule.action <> 'hold' AND rule.created_at > p_since
+       AND rule.spec ?| fields AND rule.spec ? key
        AND ruled.outcome = 'changed'
     UNION ALL
     -- A call for a single job.

@@ -4,7 +4,7 @@
 -- index: deferred_jobs (run_at, job_id) and the indexes of parked jobs, callbacks (expires_at),
 --        cron_jobs (next_fire_at), the partial indexes of active operations, workflow_inbox and
 --        cron_ticks; workflow_chores (due_at); runtimes_unsettled; rules (ended_at), rules_unclosed
--- bound: the active operations and the unsettled runtimes
+-- bound: the active operations up to one that is due, and the unsettled runtimes
 -- params: stale_after_s (see awa.rescue), has_deadline (one passes before the next check),
 --         keep_rules_s, undo_s (see awa.workflow_undo_s)
 -- An ended runtime is examined until it is settled.
@@ -46,14 +46,16 @@ SELECT extract(epoch FROM (
                                        + p_stale_after_s
                                   ELSE 0 END)
                     FROM awa.runtimes r WHERE r.state = 'alive' OR NOT r.settled) END AS rescue,
-       (SELECT min(CASE WHEN o.state = 'cancelling' THEN 0
+       (WITH due AS NOT MATERIALIZED (
+            SELECT CASE WHEN o.state = 'cancelling' THEN 0
                         ELSE extract(epoch FROM greatest(o.wait_until, o.paced_until, o.not_before,
-                                                         k.now) - k.now)::float8 END)
-          FROM awa.batch_operations o
-         WHERE o.state IN ('pending', 'scanning', 'running', 'cancelling')
-           AND (o.state = 'cancelling' OR o.waits_for IS NULL)
-           AND (o.state = 'cancelling' OR NOT EXISTS (SELECT FROM awa.batch_operation_holds h
-                                                       WHERE h.released_at IS NULL))
+                                                         k.now) - k.now)::float8 END AS in_s
+              FROM awa.batch_operations o
+             WHERE o.state IN ('pending', 'scanning', 'running', 'cancelling')
+               AND (o.state = 'cancelling' OR o.waits_for IS NULL)
+               AND (o.state = 'cancelling' OR NOT EXISTS (SELECT FROM awa.batch_operation_holds h
+                                                           WHERE h.released_at IS NULL)))
+        SELECT coalesce((SELECT in_s FROM due WHERE in_s = 0 LIMIT 1), (SELECT min(in_s) FROM due))
        ) AS "batch-operations",
        array_remove(ARRAY[
            CASE WHEN NOT EXISTS (SELECT FROM awa.cron_ticks t WHERE t.state = 'queued')
