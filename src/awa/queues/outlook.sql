@@ -69,6 +69,10 @@ WITH workers AS MATERIALIZED (
        -- Without a leader, nobody declares a silent worker dead.
        AND (t.heartbeat_at > now() - interval '1 minute'
             OR EXISTS (SELECT FROM awa.leases l WHERE l.expires_at > now()))
+), setups AS MATERIALIZED (
+    SELECT DISTINCT ON (w.queues, w.kinds, (w.runtime).common_kinds, (w.runtime).all_queues_slots,
+                        (w.runtime).except_queues) w.runtime, w.kinds
+      FROM workers w
 ), serving AS (
     SELECT named.key AS queue, w.id, w.is_paused, true AS is_named
       FROM workers w, jsonb_object_keys(w.queues) named(key)
@@ -81,7 +85,7 @@ WITH workers AS MATERIALIZED (
     SELECT given.queue, array_agg(given.kind) AS kinds
       FROM unnest(%(kind_queues)b::text[], %(kinds)b::text[]) given(queue, kind)
      WHERE NOT EXISTS (
-           SELECT FROM workers w
+           SELECT FROM setups w
             WHERE awa.would_claim(w.runtime, given.queue, given.kind)
               -- A worker that hasn't listed its kinds may know any. Django's workers import a
               -- task by its path, so only a returned job shows that a path is unknown.

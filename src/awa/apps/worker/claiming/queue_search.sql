@@ -12,12 +12,15 @@ UPDATE awa.runtimes
 -- Returns the lanes that a search has to read, the queues in which a rule holds its jobs, and those
 -- in which a claim would find jobs outside of lanes: held ones, or ones that a worker has returned.
 -- For each queue with dedicated kinds, it also returns the kinds that remain for this worker.
+-- `renamed` changes whenever operations have changed the kinds of jobs, which keep their places.
 -- index: the indexes of awa.find_arrivals, awa.queues_holding_kinds, awa.queues_with_room,
---        awa.unknown_kinds and awa.dedicated_kinds
--- bound: the bounds of these functions, and the paused lanes
+--        awa.unknown_kinds and awa.dedicated_kinds; batch_operations_renames
+-- bound: the bounds of these functions, the paused lanes, and the operations that rename jobs
 -- params: runtime, kinds; named, seen, settled, mark (see awa.find_arrivals); paused (lanes);
 --         exceptions (patterns of queues), max_kinds
-WITH deferred AS MATERIALIZED (
+WITH excepted AS MATERIALIZED (
+    SELECT awa.like_patterns(%(exceptions)s::text[]) AS patterns
+), deferred AS MATERIALIZED (
     SELECT job.queue, job.is_held
       FROM (SELECT awa.queues_holding_kinds(%(kinds)s::text[]), true
              UNION
@@ -25,7 +28,7 @@ WITH deferred AS MATERIALIZED (
              WHERE returned.kind = ANY (%(kinds)s::text[]) AND returned.knowing > 0)
            job(queue, is_held)
      WHERE job.queue <> ALL (%(named)s::text[])
-       AND NOT awa.is_excepted(job.queue, %(exceptions)s::text[])
+       AND NOT job.queue LIKE ANY ((TABLE excepted)::text[])
        AND NOT awa.is_paused_for(job.queue, %(runtime)s)
 ), held AS MATERIALIZED (
     SELECT ARRAY(SELECT deferred.queue FROM deferred WHERE deferred.is_held) AS queues
@@ -33,7 +36,7 @@ WITH deferred AS MATERIALIZED (
 SELECT found.last_position, found.mark::text, found.seen::text,
        ARRAY(SELECT lane.lane_id FROM awa.lanes lane
               WHERE lane.lane_id = ANY (found.lanes)
-                AND NOT awa.is_excepted(lane.queue, %(exceptions)s::text[])
+                AND NOT lane.queue LIKE ANY ((TABLE excepted)::text[])
               ORDER BY lane.lane_id) AS lanes,
        pg_postmaster_start_time() AS server_started_at,
        ARRAY(SELECT lane.lane_id FROM awa.lanes lane
@@ -47,7 +50,9 @@ SELECT found.last_position, found.mark::text, found.seen::text,
        (SELECT coalesce(jsonb_object_agg(dedicated.queue, ARRAY(
                    SELECT unnest(%(kinds)s::text[]) EXCEPT SELECT unnest(dedicated.kinds))), '{}')
           FROM awa.dedicated_kinds() dedicated
-         WHERE dedicated.kinds && %(kinds)s::text[]) AS remaining_kinds
+         WHERE dedicated.kinds && %(kinds)s::text[]) AS remaining_kinds,
+       (SELECT sum(o.processed)::bigint FROM awa.batch_operations o
+         WHERE o.op_kind = 'set_kind' OR o.spec ->> 'op_kind' = 'set_kind') AS renamed
   FROM held, awa.find_arrivals(%(named)s::text[], %(seen)s::pg_snapshot, %(settled)s::bigint,
                                %(mark)s::xid8) found
 

@@ -87,9 +87,8 @@ CREATE OR REPLACE FUNCTION awa.record_lane_kinds(p_settled bigint, p_limit int) 
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     lanes constant int[] := ARRAY(
-        SELECT DISTINCT lane.lane_id FROM awa.runtimes r, awa.lanes lane
-         WHERE r.state = 'alive' AND r.all_queues_slots IS NOT NULL
-           AND awa.takes_unnamed(r, lane.queue));
+        SELECT lane.lane_id FROM awa.lanes lane WHERE lane.queue IN (
+            SELECT queue FROM awa.unnamed_takers(ARRAY(SELECT queue FROM awa.lanes))));
     jobs_read bigint;
 BEGIN
     -- One statement, so that it deletes no record that was added after the lanes were read.

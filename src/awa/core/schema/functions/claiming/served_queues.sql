@@ -2,21 +2,45 @@
 -- exception for it, and know the kinds of its jobs. The latter leave a queue's *dedicated* kinds to
 -- the former.
 
--- Returns whether a queue matches one of these patterns, in which only `*` is special.
+-- Returns patterns of queues, in which only `*` is special, as patterns for LIKE. They are rewritten
+-- as one text, which is much faster. A queue's name has no line breaks.
+CREATE OR REPLACE FUNCTION awa.like_patterns(p_patterns text[]) RETURNS text[]
+LANGUAGE sql STABLE
+    RETURN string_to_array(replace(replace(replace(replace(
+        array_to_string(coalesce(p_patterns, '{}'), E'\n'),
+        E'\\', E'\\\\'), '%', E'\\%'), '_', E'\\_'), '*', '%'), E'\n');
+
+-- Returns whether a queue matches one of these patterns. For many queues, call awa.like_patterns
+-- once instead.
 CREATE OR REPLACE FUNCTION awa.is_excepted(p_queue text, p_patterns text[]) RETURNS boolean
-LANGUAGE plpgsql IMMUTABLE AS $$
-BEGIN
-    RETURN EXISTS (
-        SELECT FROM unnest(p_patterns) pattern
-         WHERE p_queue LIKE replace(regexp_replace(pattern, '[!%_]', E'!\\&', 'g'), '*', '%')
-               ESCAPE '!');
-END $$;
+LANGUAGE sql STABLE RETURN p_queue LIKE ANY (awa.like_patterns(p_patterns));
 
 -- Returns whether a runtime looks for its kinds in a queue that it doesn't name.
 CREATE OR REPLACE FUNCTION awa.takes_unnamed(r awa.runtimes, p_queue text) RETURNS boolean
-LANGUAGE sql IMMUTABLE
+LANGUAGE sql STABLE
     RETURN r.all_queues_slots IS NOT NULL AND NOT r.queues ? p_queue
        AND (r.except_queues IS NULL OR NOT awa.is_excepted(p_queue, r.except_queues));
+
+-- Returns each of these queues with the live runtimes for which awa.takes_unnamed is true. Runtimes
+-- with the same queues and exceptions share a row.
+-- index: runtimes_unsettled
+-- bound: the queues, times the patterns of each such group
+CREATE OR REPLACE FUNCTION awa.unnamed_takers(p_queues text[])
+RETURNS TABLE (queue text, runtimes uuid[])
+LANGUAGE sql STABLE AS $$
+    WITH alike AS MATERIALIZED (
+        SELECT r.queues, awa.like_patterns(r.except_queues) AS exceptions, array_agg(r.id) AS ids
+          FROM awa.runtimes r WHERE r.state = 'alive' AND r.all_queues_slots IS NOT NULL
+         GROUP BY r.queues, r.except_queues
+    )
+    SELECT given.queue, alike.ids FROM alike, (SELECT DISTINCT unnest(p_queues)) given(queue)
+     WHERE NOT alike.queues ? given.queue AND NOT given.queue LIKE ANY (alike.exceptions);
+$$;
+
+-- Returns whether a runtime claims a kind in the queues that it doesn't name.
+CREATE OR REPLACE FUNCTION awa.takes_kind(r awa.runtimes, p_kind text) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN p_kind = ANY (r.kinds) AND (p_kind = ANY (r.common_kinds)) IS NOT TRUE;
 
 -- Returns each queue that a worker names, with the kinds that those workers know. A worker counts
 -- for a minute after its end, so that its restart doesn't send its jobs to smaller machines.
@@ -34,10 +58,8 @@ $$;
 -- Returns whether a runtime would claim a job of this queue and kind, unless the kind is dedicated.
 CREATE OR REPLACE FUNCTION awa.would_claim(r awa.runtimes, p_queue text, p_kind text)
 RETURNS boolean
-LANGUAGE sql IMMUTABLE
-    RETURN r.queues ? p_queue
-        OR (p_kind = ANY (r.kinds) AND (p_kind = ANY (r.common_kinds)) IS NOT TRUE
-            AND awa.takes_unnamed(r, p_queue));
+LANGUAGE sql STABLE
+    RETURN r.queues ? p_queue OR (awa.takes_kind(r, p_kind) AND awa.takes_unnamed(r, p_queue));
 
 -- Returns the live workers that serve these queues without naming them. A worker counts if it knows
 -- the kind of an available job, if it runs a job of the queue, or if no job is available.
@@ -57,18 +79,19 @@ BEGIN
     END IF;
     RETURN QUERY
     WITH unnamed AS MATERIALIZED (
-        SELECT * FROM awa.unnamed_queues(p_queues)
+        SELECT * FROM awa.unnamed_takers(coalesce(p_queues, awa.queues_with_lanes()))
     ), available AS MATERIALIZED (
         SELECT job.queue, array_agg(job.kind) AS kinds
-          FROM awa.queue_kinds(ARRAY(SELECT unnamed.queue FROM unnamed)) job GROUP BY job.queue
+          FROM awa.queue_kinds(ARRAY(SELECT DISTINCT unnamed.queue FROM unnamed)) job
+         GROUP BY job.queue
     )
     SELECT unnamed.queue, r.id, available.kinds IS NULL
       FROM unnamed LEFT JOIN available USING (queue)
       LEFT JOIN awa.dedicated_kinds() dedicated USING (queue)
-      JOIN awa.runtimes r ON r.state = 'alive' AND awa.takes_unnamed(r, unnamed.queue)
+      JOIN awa.runtimes r ON r.state = 'alive' AND r.id = ANY (unnamed.runtimes)
      WHERE (available.kinds IS NULL AND (r.kinds <@ dedicated.kinds) IS NOT TRUE)
         OR EXISTS (SELECT FROM unnest(available.kinds) kind
-                    WHERE awa.would_claim(r, unnamed.queue, kind)
+                    WHERE awa.takes_kind(r, kind)
                       AND (kind = ANY (dedicated.kinds)) IS NOT TRUE)
         OR (r.id, unnamed.queue) IN (
                SELECT worker.id, lane.queue FROM awa.runtimes worker,
@@ -77,31 +100,23 @@ BEGIN
                 WHERE worker.state = 'alive' AND worker.all_queues_slots IS NOT NULL);
 END $$;
 
--- Returns those of the queues in which a live worker looks for its kinds without naming them.
--- index: runtimes_unsettled; deferred_jobs (queue, job_id) of parked jobs
--- bound: the queues, times the live runtimes
--- params: as awa.all_queues_workers
-CREATE OR REPLACE FUNCTION awa.unnamed_queues(p_queues text[]) RETURNS TABLE (queue text)
-LANGUAGE plpgsql VOLATILE ROWS 100 AS $$
-#variable_conflict use_column
+-- Returns the queues that have lanes or parked jobs.
+-- index: deferred_jobs (queue, job_id) of parked jobs
+-- bound: the lanes, and one probe for each queue with parked jobs
+CREATE OR REPLACE FUNCTION awa.queues_with_lanes() RETURNS text[]
+LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    IF p_queues IS NULL THEN
-        p_queues := ARRAY(
-            WITH RECURSIVE parked(queue) AS (
-                SELECT min(d.queue) FROM awa.deferred_jobs d WHERE d.state = 'available'
-                UNION ALL
-                SELECT (SELECT min(d.queue) FROM awa.deferred_jobs d
-                         WHERE d.state = 'available' AND d.queue > parked.queue)
-                  FROM parked WHERE parked.queue IS NOT NULL
-            )
-            SELECT parked.queue FROM parked WHERE parked.queue IS NOT NULL
-             UNION
-            SELECT lane.queue FROM awa.lanes lane);
-    END IF;
-    RETURN QUERY
-    SELECT DISTINCT given.queue FROM unnest(p_queues) given(queue)
-     WHERE EXISTS (SELECT FROM awa.runtimes r
-                    WHERE r.state = 'alive' AND awa.takes_unnamed(r, given.queue));
+    RETURN ARRAY(
+        WITH RECURSIVE parked(queue) AS (
+            SELECT min(d.queue) FROM awa.deferred_jobs d WHERE d.state = 'available'
+            UNION ALL
+            SELECT (SELECT min(d.queue) FROM awa.deferred_jobs d
+                     WHERE d.state = 'available' AND d.queue > parked.queue)
+              FROM parked WHERE parked.queue IS NOT NULL
+        )
+        SELECT parked.queue FROM parked WHERE parked.queue IS NOT NULL
+         UNION
+        SELECT lane.queue FROM awa.lanes lane);
 END $$;
 
 -- Returns the live runtimes with each queue that they name, or in which they have jobs to run.
@@ -129,10 +144,20 @@ BEGIN
         RETURN;
     END IF;
     RETURN QUERY
+    WITH unnamed AS MATERIALIZED (
+        SELECT taker.queue, array_agg(runtime.id) AS runtimes
+          FROM awa.unnamed_takers(coalesce(p_queues, awa.queues_with_lanes())) taker,
+               unnest(taker.runtimes) runtime(id)
+         GROUP BY taker.queue
+    )
     SELECT job.queue, job.kind
-      FROM awa.queue_kinds(ARRAY(SELECT * FROM awa.unnamed_queues(p_queues))) job
-     WHERE NOT EXISTS (SELECT FROM awa.runtimes r
-                        WHERE r.state = 'alive' AND awa.would_claim(r, job.queue, job.kind));
+      FROM awa.queue_kinds(ARRAY(SELECT unnamed.queue FROM unnamed)) job
+      JOIN unnamed ON unnamed.queue = job.queue
+     WHERE NOT EXISTS (
+           SELECT FROM awa.runtimes r
+            WHERE r.state = 'alive'
+              AND (r.queues ? job.queue
+                   OR awa.takes_kind(r, job.kind) AND r.id = ANY (unnamed.runtimes)));
 END $$;
 
 -- Returns each queue without a limit that one live worker names, and in which another one runs the

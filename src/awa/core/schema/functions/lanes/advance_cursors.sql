@@ -3,18 +3,25 @@
 -- Returns how many lanes changed.
 -- index: the indexes of awa.lane_heads; ready_entries (lane_id, lane_seq), ready_tombstones
 --        (lane_id, first_seq)
--- bound: p_lanes_max lanes, one call of awa.advance_cursor each
+-- bound: a probe for each used lane; one call of awa.advance_cursor for p_lanes_max lanes, or for a
+--        quarter of the used ones, up to 1,000 lanes and 0.2 s
+-- Each call probes all lanes, so the number of calls for one change must not grow with them.
 CREATE OR REPLACE FUNCTION awa.advance_cursors(p_lanes_max int) RETURNS int
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
 SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
+    lanes_max constant int := 1000;  -- each keeps a lock until the commit
+    duration_max constant interval := '0.2 s';
+    used int[];
     lanes int[];
+    until timestamptz;
     lane int;
     moved int := 0;
 BEGIN
     PERFORM awa.require_read_committed();
     PERFORM awa.begin_ring_read();
+    used := ARRAY(SELECT awa.used_lanes());
     lanes := ARRAY(
         SELECT DISTINCT h.lane_id FROM awa.lane_heads h
          CROSS JOIN LATERAL (VALUES (h.cursor), (lower(h.owed))) front(seq)
@@ -24,11 +31,13 @@ BEGIN
          CROSS JOIN LATERAL (SELECT t.last_seq FROM awa.ready_tombstones t
                               WHERE t.lane_id = h.lane_id AND t.first_seq <= e.lane_seq
                               ORDER BY t.first_seq DESC LIMIT 1) d
-         WHERE h.lane_id = ANY (ARRAY(SELECT awa.used_lanes()))
+         WHERE h.lane_id = ANY (used)
            AND h.last_dead >= front.seq AND d.last_seq >= e.lane_seq
-         LIMIT p_lanes_max);
+         LIMIT greatest(p_lanes_max, least(cardinality(used) / 4, lanes_max)));
+    until := clock_timestamp() + duration_max;
     FOREACH lane IN ARRAY lanes LOOP
         moved := moved + awa.advance_cursor(lane)::int;
+        EXIT WHEN moved >= p_lanes_max AND clock_timestamp() > until;
     END LOOP;
     RETURN moved;
 END $$;
