@@ -269,14 +269,74 @@ async def test_enqueue_that_commits_late_is_found(jobs, idle, connect, others, m
     await jobs.have_started(1)
 
 
-async def test_job_that_gets_an_own_kind_is_found(client, jobs, idle, monkeypatch):
-    await jobs.add("later", kind="misspelt")
-    await client.start(all_queues=True)
-    await idle()
-    monkeypatch.setattr(queue_search, "REREAD_AFTER_S", 0.0)
-    monkeypatch.setattr(queue_search, "REREAD_SHARE", 0.5)
+async def ended(client, operation):
+    return (await client.bulk.wait(await operation, timeout=120))["id"]
 
-    await client.bulk.set_kind("kind:misspelt", kind="own")
+
+async def rename(jobs, job_id):
+    await ended(jobs.client, jobs.client.bulk.set_kind({"ids": [job_id]}, kind="other"))
+    yield
+    await ended(jobs.client, jobs.client.bulk.set_kind({"ids": [job_id]}, kind="own"))
+
+
+def undone(op_kind, spec):
+    async def steps(jobs, job_id):
+        client = jobs.client
+        submitted = client.submit_batch_operation(op_kind, spec, filter={"ids": [job_id]})
+        operation = await ended(client, submitted)
+        yield
+        await ended(client, client.undo_batch_operation(operation))
+
+    return steps
+
+
+async def retry(jobs, job_id):
+    await jobs.client.cancel(job_id)
+    yield
+    await jobs.client.retry(job_id)
+
+
+async def move(jobs, job_id):
+    await jobs.client.move_job(job_id, "excepted")
+    yield
+    await jobs.client.move_job(job_id, "later")
+
+
+async def release(jobs, job_id):
+    rule = await jobs.client.create_rule("hold", {}, filter={"kind": "own"})
+    yield
+    await jobs.client.end_rule(rule["id"])
+
+
+CHANGES = {
+    "rename": rename,
+    "undone rename": undone("set_kind", {"kind": "other"}),
+    "undone cancel": undone("cancel", {}),
+    "undone move": undone("move_queue", {"queue": "excepted"}),
+    "undone reschedule": undone("reschedule", {"shift_seconds": 3600}),
+    "retry": retry,
+    "move": move,
+    "release": release,
+}
+
+
+@pytest.mark.parametrize("others", [1, 300])
+@pytest.mark.parametrize("change", CHANGES)
+async def test_idle_worker_finds_the_job_of_each_change(client, jobs, idle, change, others):
+    await client.pause_queue("later")
+    await jobs.add("later", others, kind="other")
+    await jobs.add("later")
+    await jobs.add("later", others, kind="other")
+    ((job_id,),) = await jobs.rows("SELECT id FROM awa.jobs WHERE kind = 'own'")
+    await client.start(all_queues=True, except_queues=["excepted"])
+    steps = CHANGES[change](jobs, job_id)
+    await anext(steps)
+    await client.resume_queue("later")
+    for _ in range(4):  # enough for a search to settle its position
+        await idle()
+    assert jobs.started == []
+
+    await anext(steps, None)
 
     await jobs.have_started(1)
 

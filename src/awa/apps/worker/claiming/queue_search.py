@@ -36,10 +36,12 @@ POLL_MAX_S: Final = 1.0
 REST_FACTOR: Final = 4
 CALL_MAX_LANES: Final = 250
 CALL_MAX_ROWS: Final = 20_000
-# An operation can change the kind of a job in its place. So the lanes of other kinds are read again
-# after this time, or later if that would take more than this share of the time.
+# The canonical storage can't find an enqueue that commits behind the search. So the lanes of other
+# kinds are read again after this time, or later if that would exceed this share of the time.
 REREAD_AFTER_S: Final = 30.0
 REREAD_SHARE: Final = 0.002
+# The share while an operation changes the kinds of jobs, which keep their places.
+RENAMING_SHARE: Final = 0.1
 RETURNED_MAX_KINDS: Final = 100
 REMEMBERED_KINDS: Final = 10_000
 
@@ -146,6 +148,7 @@ class QueueSearch:
         self._kinds: list[str] = []
         self._remaining_kinds: dict[str, list[str]] = {}  # in queues with dedicated kinds
         self._unknown_kinds: set[str] = set()
+        self._renamed: int | None = None  # the jobs renamed before the last reading began
         self._reread_at_s = monotonic()
         self._is_rereading = True  # until no lane is left to read
         self._rereading_s = 0.0  # how long those reads have taken
@@ -222,6 +225,7 @@ class QueueSearch:
                 self.restart()
             self._last_connection = conn
             outside = await self._find_arrivals(conn)
+            self._reread_if_renamed(outside["renamed"])
             unread = len(self._lanes.unread)
             rows = await self._read_lanes(conn)
         self._remaining_kinds = outside["remaining_kinds"]
@@ -239,16 +243,27 @@ class QueueSearch:
         return [kind for kind in self._worker.ledger.kinds if kind not in self._common_kinds]
 
     def _reread_if_due(self) -> None:
-        """Read the jobs of other kinds again if this worker's kinds have changed, or theirs may."""
+        """Read the jobs of other kinds again if this worker's kinds have changed, or it is time."""
         kinds = self._current_kinds()
-        interval_s = max(REREAD_AFTER_S, self._rereading_s / REREAD_SHARE)
-        is_due = not self._is_rereading and monotonic() - self._reread_at_s > interval_s
-        if is_due or kinds != self._kinds:
+        if self._may_reread(REREAD_SHARE, REREAD_AFTER_S) or kinds != self._kinds:
             self._kinds = kinds
-            self._lanes.reread_other_kinds()
-            self._reread_at_s = monotonic()
-            self._rereading_s = 0.0
-            self._is_rereading = True
+            self._reread()
+
+    def _reread_if_renamed(self, renamed: int | None) -> None:
+        is_free = not self._lanes.with_other_kinds
+        if renamed != self._renamed and (is_free or self._may_reread(RENAMING_SHARE)):
+            self._renamed = renamed
+            self._reread()
+
+    def _may_reread(self, share: float, after_s: float = 0.0) -> bool:
+        interval_s = max(after_s, self._rereading_s / share)
+        return not self._is_rereading and monotonic() - self._reread_at_s > interval_s
+
+    def _reread(self) -> None:
+        self._lanes.reread_other_kinds()
+        self._reread_at_s = monotonic()
+        self._rereading_s = 0.0
+        self._is_rereading = True
 
     async def _find_arrivals(self, conn: Connection) -> Row:
         """Note the lanes to read, and return the row of the statement `arrivals`."""
