@@ -116,7 +116,7 @@ END $$;
 -- index: batch_operations (submitted_at, id), rules_except_holds
 -- bound: the operations up to the oldest such one, and the rules other than holds
 CREATE OR REPLACE FUNCTION awa.others_cancel_since(p_search jsonb) RETURNS timestamptz
-LANGUAGE sql STABLE SET enable_sort = off
+LANGUAGE sql STABLE SET enable_sort = off SET enable_seqscan = off
     RETURN least((SELECT least(other.started_at, other.submitted_at)
                     FROM awa.batch_operations other
                    WHERE other.processed > 0
