@@ -38,6 +38,7 @@ FREQUENT: Final = (
     "workflows/record",
     "workflows/advance",
     "celery/publish_alone",
+    "testing/pending_work",
 )
 # The name in a statement's text. Comparing whole texts would make each producer load all functions.
 _NAME: Final = re.compile(r"/\* awa:(\S+)|[A-Z *]+(awa\.\w+)\(")
