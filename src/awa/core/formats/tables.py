@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
+from operator import itemgetter
 from typing import Any, Final
 
 import orjson
@@ -21,8 +22,10 @@ _CELL_START: Final = r"(?:^|(?<=[;|\t\r\n]))"
 _FORMULA: Final = r"""(?=[ "']*+(?:[-=+@\t]|\r(?!\n)))"""
 _UNPROTECTED: Final = re.compile(_CELL_START + _FORMULA)
 _PROTECTION: Final = re.compile(f"{_CELL_START}'{_FORMULA}")
+_FORMULA_IN_COLUMN: Final = re.compile(rf"[;|\t\r\n]{_FORMULA}")
 _SEPARATOR_IN_JSON: Final = re.compile(f"[;|]{_FORMULA}")
-_FRACTION: Final = re.compile(rb'(?:"\s*:|[,\[])\s*-?\d+[.eE]')
+# A colon after a letter or a digit is in a string, such as a time.
+_FRACTION: Final = re.compile(rb"[:,\[](?<!\w:)\s*+-?\d++[.eE]")
 _PLAIN: Final = frozenset({int, type(None)})
 
 Rows = Sequence[Mapping[str, Any]]
@@ -63,8 +66,17 @@ def _csv_head(names: Sequence[str]) -> bytes:
 
 
 def _csv_rows(rows: Rows, names: Sequence[str]) -> bytes:
-    cells = (map(row.__getitem__, names) for row in rows)
-    return _csv([cell if type(cell) in _PLAIN else _cell(cell) for cell in row] for row in cells)
+    return _csv(zip(*(_column(list(map(itemgetter(name), rows))) for name in names), strict=True))
+
+
+def _column(values: list[Any]) -> Iterable[object]:
+    """Return the cells of a column. One search shows that most columns need no change."""
+    types = set(map(type, values)) - _PLAIN
+    if not types:
+        return values
+    if types == {str} and not _FORMULA_IN_COLUMN.search(";".join(map(str, ["", *set(values)]))):
+        return values
+    return map(_cell, values)
 
 
 def _ndjson_rows(rows: Rows, names: Sequence[str]) -> bytes:
@@ -90,8 +102,13 @@ def _cell(value: object) -> object:
         return _UNPROTECTED.sub("'", value)
     if isinstance(value, (dict, list, orjson.Fragment)):
         # These separators occur only in strings, where an escape keeps the value.
-        return _SEPARATOR_IN_JSON.sub(lambda sign: rf"\u{ord(sign[0]):04x}", _json(value).decode())
+        text = _json(value).decode()
+        return _SEPARATOR_IN_JSON.sub(_escaped, text) if ";" in text or "|" in text else text
     return value.isoformat() if isinstance(value, datetime) else value
+
+
+def _escaped(sign: re.Match[str]) -> str:
+    return rf"\u{ord(sign[0]):04x}"
 
 
 CSV: Final = Format("csv", "text/csv; charset=utf-8", _csv_head, _csv_rows)

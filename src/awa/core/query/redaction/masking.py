@@ -22,7 +22,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from copy import copy as shallow_copy
 from dataclasses import dataclass, field, replace
-from functools import cache, partial
+from functools import cache, lru_cache, partial
 from operator import is_
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, cast
 from urllib.parse import unquote
@@ -41,6 +41,8 @@ MASKED: Final = "•••"
 DEPTH_MAX: Final = 100
 CUT: Final = "… (deeper than is shown)"
 NAME_MAX_WORDS: Final = 12
+CACHED_MAX_NAMES: Final = 4_096
+CACHED_MAX_CHARS: Final = 100
 # Shorter values occur in messages by chance.
 QUOTED_MIN_CHARS: Final = 6
 QUOTED_NUMBER_MIN: Final = 10**7
@@ -169,14 +171,7 @@ class Mask:
             return False
         if name.rpartition(".")[2] in self.renamed:
             return True
-        words = _words(name)
-        for first in range(len(words)):
-            joined = ""
-            for word in words[first : first + NAME_MAX_WORDS]:
-                joined += word
-                if joined in self.names or joined.removesuffix("s") in self.names:
-                    return True
-        return False
+        return (_has_name_cached if len(name) <= CACHED_MAX_CHARS else _has_name)(name, self.names)
 
     def may_hide(self, path: str) -> bool:
         """Return whether a path leads into a hidden field, or into what may be positional."""
@@ -189,7 +184,7 @@ class Mask:
         value = holder[name]
         if value is None or not self.names:
             return False
-        if isinstance(value, list | tuple) and value and _POSITIONAL.fullmatch(str(name)):
+        if isinstance(value, (list, tuple)) and value and _POSITIONAL.fullmatch(str(name)):
             if name == "it":  # Celery's maps have the signature of their task beside it
                 has_no_names = isinstance(holder.get("task"), dict)
             else:  # even a job with named arguments can contain another call
@@ -219,7 +214,7 @@ class Mask:
 
     def urls(self, part: Any) -> Any:
         """As `text`, for all texts of a JSON value."""
-        return with_texts(part, self.text)
+        return with_texts(part, self.text) if part else part
 
     def value(self, document: Any) -> tuple[Any, bool]:
         """Return a JSON value with hidden secrets, and whether there were any."""
@@ -229,7 +224,7 @@ class Mask:
             # A document that is too deep to parse is given as text, and may contain anything.
             masked = MASKED if self.names and document[:1] in ("{", "[") else self.text(document)
             return masked, masked is not document
-        if not isinstance(document, dict | list):
+        if not isinstance(document, (dict, list)):
             return document, False
         return self._container(document)
 
@@ -331,34 +326,33 @@ class Mask:
                 yield str(part)
 
     def _container(self, document: dict[str, Any] | list[Any]) -> tuple[Any, bool]:
-        hidden = False
-
-        def copy(part: Any, depth: int) -> Any:
-            nonlocal hidden
-            if isinstance(part, str):
-                text = self.text(part)
-                hidden = hidden or text is not part
-                return text
-            if not part or not isinstance(part, (dict, list)):
-                return part
-            if depth == DEPTH_MAX:
-                return CUT
-            if isinstance(part, list):
-                return [copy(child, depth + 1) for child in part]
-            shown = {}
-            for name, child in part.items():
-                if self.hides_field(name, part):
-                    shown[copy(name, depth)] = MASKED
-                    hidden = True
-                else:
-                    shown[copy(name, depth)] = copy(child, depth + 1)
-            return shown
-
-        masked = copy(document, 0)
+        hidden: list[object] = []
+        masked = self._copy(document, 0, hidden)
         if self.names and isinstance(masked, dict):
             masked = MaskedObject(masked)
-            masked.has_secrets = hidden
-        return masked, hidden
+            masked.has_secrets = bool(hidden)
+        return masked, bool(hidden)
+
+    def _copy(self, part: Any, depth: int, hidden: list[object]) -> Any:
+        """Return a part without its secrets, and add the values that had one to `hidden`."""
+        if isinstance(part, str):
+            if (text := self.text(part)) is not part:
+                hidden.append(part)
+            return text
+        if not part or not isinstance(part, (dict, list)):
+            return part
+        if depth == DEPTH_MAX:
+            return CUT
+        if isinstance(part, list):
+            return [self._copy(child, depth + 1, hidden) for child in part]
+        shown = {}
+        for name, child in part.items():
+            if self.hides_field(name, part):
+                shown[self._copy(name, depth, hidden)] = MASKED
+                hidden.append(child)
+            else:
+                shown[self._copy(name, depth, hidden)] = self._copy(child, depth + 1, hidden)
+        return shown
 
 
 def hide_in_error(error: Any, hide: Callable[[str], str]) -> Any:
@@ -395,6 +389,21 @@ def is_placeholder(text: str) -> bool:
     """Return whether a text stands for a hidden value, or is a URL whose secret was hidden."""
     spans = secret_spans(text, lambda _: True) if MASKED in text else ()
     return text == MASKED or any(text[start:end] == MASKED for start, end in spans)
+
+
+def _has_name(field_name: str, names: frozenset[str]) -> bool:
+    """Return whether consecutive words of a field's name are one of `names`."""
+    words = _words(field_name)
+    for first in range(len(words)):
+        joined = ""
+        for word in words[first : first + NAME_MAX_WORDS]:
+            joined += word
+            if joined in names or joined.removesuffix("s") in names:
+                return True
+    return False
+
+
+_has_name_cached: Final = lru_cache(CACHED_MAX_NAMES)(_has_name)
 
 
 def _words(name: str) -> list[str]:

@@ -34,7 +34,7 @@ def shown(document: T, mask: Mask | None = None) -> T:
 
 
 def _part(part: Any, mask: Mask, levels: int) -> Any:
-    if not levels or isinstance(part, MaskedObject):
+    if not (levels and part) or isinstance(part, MaskedObject):
         return part
     if isinstance(part, list):
         items = [_part(item, mask, levels - 1) for item in part]
@@ -45,7 +45,7 @@ def _part(part: Any, mask: Mask, levels: int) -> Any:
     for name in _TEXTS.intersection(part).difference(fields):
         fields[name] = mask.urls(_part(part[name], mask, levels - 1))
     for name, value in part.items():
-        if name not in fields and isinstance(value, dict | list):
+        if value and isinstance(value, (dict, list)) and name not in fields:
             fields[name] = _part(value, mask, levels - 1)
     return part if all(new is part[name] for name, new in fields.items()) else part | fields
 
