@@ -46,6 +46,7 @@ class File:
         self.field = field
         self._data = data
         self.name = name or ("standard input" if self.path == STDIN else self.path)
+        self.chars_read = 0
 
     def is_named(self, *suffixes: str) -> bool:
         """Return whether the file's name ends in one of the suffixes, in any case."""
@@ -65,6 +66,7 @@ class File:
         line = 1
         with self._text() as stream:
             while text := stream.readline(PART_MAX_CHARS):
+                self.chars_read += len(text)
                 yield line, self._checked(text, line)
                 line += text[-1] == "\n"
 

@@ -87,7 +87,7 @@ class _Reader:
                 if whole := self._on_one_line(text, at):
                     self._has_arrays = bool(self._has_arrays)
                     yield line, whole[0]
-                    at = whole[1]
+                    at = whole[1] + text.startswith("\n", whole[1])
                     continue
                 if self._needs_comma and first[0] != "]":
                     self._send(line, ",")

@@ -60,7 +60,7 @@ class StoredJobs:
     def __init__(self) -> None:
         self._counts: Counter[str] = Counter()
 
-    def new_jobs(self, document: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+    def new_jobs(self, document: dict[str, Any]) -> Iterator[dict[str, Any]]:
         """Yield the jobs of a document, which may be a page of a list."""
         items = document.get("items")
         if not (isinstance(items, list) and all(isinstance(item, dict) for item in items)):
@@ -69,21 +69,21 @@ class StoredJobs:
         self._counts["page"] += bool(document.get("next_before_id") or document.get("next_cursor"))
         yield from map(self._new, items)
 
-    def _new(self, job: Mapping[str, Any]) -> Mapping[str, Any]:
-        if not {"id", "state"} <= job.keys():
+    def _new(self, job: dict[str, Any]) -> dict[str, Any]:
+        if "state" not in job or "id" not in job:
             return job
-        self._counts["ended"] += job["state"] in _ENDED
-        self._counts["started"] += job["state"] in _STARTED
-        hidden = [key for key in _KEYS if job.get(key, MASKED) == MASKED]
-        self._counts["keyless"] += bool(hidden)
         if "args" not in job:
             raise wrong("args", "this job was written without its arguments", "use: awa job export")
-        new = {
-            name: job[name]
-            for name in ("args", *JOB_OPTIONS)
-            if job.get(name) and name not in hidden
-        }
-        if isinstance(metadata := job.get("metadata"), dict):
+        new = Copy({name: value for name in JOB_OPTIONS if (value := job.get(name))})
+        new["args"] = job["args"]
+        if job["state"] in _ENDED:
+            self._counts["ended"] += 1
+        elif job["state"] in _STARTED:
+            self._counts["started"] += 1
+        if hidden := [key for key in _KEYS if job.get(key, MASKED) == MASKED]:
+            self._counts["keyless"] += 1
+            new |= dict.fromkeys(hidden)
+        if (metadata := job.get("metadata")) and isinstance(metadata, dict):
             # A workflow records steps before it first waits.
             has_run = WORKFLOW_KEY in metadata and bool(job.get("attempt") or job.get("errors"))
             self._counts["workflow"] += has_run or "_awa_awaits" in metadata
@@ -92,7 +92,7 @@ class StoredJobs:
                 metadata = without_checkpoint(metadata)
             copied_metadata = {key: value for key, value in metadata.items() if key not in _HISTORY}
             new["metadata"] = copied_metadata or None
-        return Copy(new, args=job["args"])
+        return new
 
     def warnings(self) -> list[str]:
         """Return what the operator should know about the copies."""
@@ -111,11 +111,16 @@ class StoredJobs:
         return self.warnings() if out.as_json else []
 
 
+def may_have_placeholders(args_json: bytes) -> bool:
+    """Return False if `refuse_placeholders` needn't read these arguments."""
+    return any(map(args_json.__contains__, _SUSPECT))
+
+
 def refuse_placeholders(job: Mapping[str, Any], args_json: bytes) -> None:
     """Raise ValidationError if a job has a placeholder instead of a hidden or large value."""
-    is_suspect = any(map(args_json.__contains__, _SUSPECT))
-    for name in ["metadata", "tags", *(["args"] if is_suspect else [])]:
-        value = job.get(name)
+    for name in ["metadata", "tags", *(["args"] if may_have_placeholders(args_json) else [])]:
+        if not (value := job.get(name)):
+            continue
         if isinstance(value, dict) and _OMITTED in value:
             hint = "add --large-args to `job show`, or use: awa job export"
             raise wrong(name, f"{name}: the value was too large to be printed", hint)

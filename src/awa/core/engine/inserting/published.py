@@ -131,10 +131,19 @@ class PublishedOptions:
         """Return the jobs with the options of their tasks. Raises ValidationError."""
         if kinds := {job.options["kind"] for job in jobs} - self._by_kind.keys():
             self._by_kind |= await read_published(conn, kinds)
-        return [
-            NewJob(job.args_json, job.options) if job.is_copy else _checked(self._completed(job))
-            for job in jobs
-        ]
+        completed: list[NewJob] = []
+        shared = None  # the last job's options, if its task's don't depend on the arguments
+        for job in jobs:
+            if job.is_copy:
+                completed.append(NewJob(job.args_json, job.options))
+                shared = None
+            elif job.options is shared:
+                completed.append(NewJob(job.args_json, completed[-1].options))
+            else:
+                completed.append(_checked(self._completed(job)))
+                is_per_job = _PER_JOB & self._by_kind[job.options["kind"]].keys()
+                shared = None if is_per_job else job.options
+        return completed
 
     def prepare(self, job: object, options: Options, tasks: Tasks | None) -> NewJob:
         """As `prepare.prepare`, with the published options."""
