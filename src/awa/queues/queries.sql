@@ -162,46 +162,45 @@ WITH waiting AS (
            min(awa.due_since(j.created_at, j.run_at, j.ready_at))
                FILTER (WHERE j.state = 'available') AS oldest
       FROM awa.waiting_backlog j WHERE %(queue)s::text IS NULL OR j.queue = %(queue)s GROUP BY 1, 2
-), running AS (
-    SELECT l.queue, count(*) AS jobs
+), counts AS (  -- one list, so that no plan reads a count again for each queue
+    SELECT w.queue, w.state::text, w.jobs, w.oldest, true AS is_listed FROM waiting w
+    UNION ALL
+    SELECT queue, NULL, 0, NULL, true FROM awa.queue_meta
+    UNION ALL
+    SELECT queue, NULL, 0, NULL, true FROM awa.lanes
+    UNION ALL
+    SELECT l.queue, 'running', count(*), NULL, false
       FROM awa.runtimes r
      CROSS JOIN LATERAL awa.open_attempts(r.id, r.open_since - interval '1 second') o
       JOIN awa.lanes l ON l.lane_id = o.lane_id WHERE NOT r.settled GROUP BY 1
-), completed AS (
-    SELECT k.queue, k.jobs FROM awa.completed_kept() k
-), awaiting_callback AS (
-    SELECT d.queue, count(*) AS jobs FROM awa.deferred_jobs d WHERE d.state = 'waiting_external'
-     GROUP BY 1
-), finished AS (
-    SELECT f.queue, f.state, count(*) AS jobs FROM awa.finished_jobs f WHERE f.state <> 'completed'
-     GROUP BY 1, 2
-), names AS (
-    SELECT queue FROM awa.queue_meta UNION SELECT queue FROM awa.lanes UNION SELECT queue
-      FROM waiting
+    UNION ALL
+    SELECT k.queue, 'completed', k.jobs, NULL, false FROM awa.completed_kept() k
+    UNION ALL
+    SELECT d.queue, 'awaiting_callback', count(*), NULL, false FROM awa.deferred_jobs d
+     WHERE d.state = 'waiting_external' GROUP BY 1
+    UNION ALL
+    SELECT f.queue, f.state::text, count(*), NULL, false FROM awa.finished_jobs f
+     WHERE f.state <> 'completed' GROUP BY 1, 2
 )
-SELECT n.queue, coalesce(m.paused, false) AS paused, m.paused_by, m.paused_at,
+SELECT c.queue, coalesce(m.paused, false) AS paused, m.paused_by, m.paused_at,
        CASE WHEN m.paused THEN m.paused_reason END AS paused_reason,
        coalesce(m.enqueue_shards, 1) AS enqueue_shards,
        m.max_running, m.rate_limit, m.rate_period_s,
-       coalesce(sum(w.jobs) FILTER (WHERE w.state = 'available'), 0)::bigint AS available,
-       coalesce(sum(w.jobs) FILTER (WHERE w.state = 'scheduled'), 0)::bigint AS scheduled,
-       coalesce(sum(w.jobs) FILTER (WHERE w.state = 'retryable'), 0)::bigint AS retryable,
-       coalesce((SELECT r.jobs FROM running r WHERE r.queue = n.queue), 0)::bigint AS running,
-       coalesce((SELECT d.jobs FROM awaiting_callback d WHERE d.queue = n.queue),
-                0)::bigint AS waiting_external,
-       coalesce((SELECT d.jobs FROM completed d WHERE d.queue = n.queue), 0)::bigint AS completed,
-       coalesce((SELECT f.jobs FROM finished f WHERE f.queue = n.queue AND f.state = 'failed'),
-                0)::bigint AS failed,
-       coalesce((SELECT f.jobs FROM finished f WHERE f.queue = n.queue AND f.state = 'cancelled'),
-                0)::bigint AS cancelled,
-       min(w.oldest) AS oldest_available_at,
-       extract(epoch FROM clock_timestamp() - min(w.oldest))::float8 AS oldest_available_age_s
-  FROM names n
-  LEFT JOIN awa.queue_meta m ON m.queue = n.queue
-  LEFT JOIN waiting w ON w.queue = n.queue
- WHERE %(queue)s::text IS NULL OR n.queue = %(queue)s
- GROUP BY n.queue, m.queue
- ORDER BY n.queue
+       coalesce(sum(c.jobs) FILTER (WHERE c.state = 'available'), 0)::bigint AS available,
+       coalesce(sum(c.jobs) FILTER (WHERE c.state = 'scheduled'), 0)::bigint AS scheduled,
+       coalesce(sum(c.jobs) FILTER (WHERE c.state = 'retryable'), 0)::bigint AS retryable,
+       coalesce(sum(c.jobs) FILTER (WHERE c.state = 'running'), 0)::bigint AS running,
+       coalesce(sum(c.jobs) FILTER (WHERE c.state = 'awaiting_callback'), 0)::bigint
+           AS waiting_external,
+       coalesce(sum(c.jobs) FILTER (WHERE c.state = 'completed'), 0)::bigint AS completed,
+       coalesce(sum(c.jobs) FILTER (WHERE c.state = 'failed'), 0)::bigint AS failed,
+       coalesce(sum(c.jobs) FILTER (WHERE c.state = 'cancelled'), 0)::bigint AS cancelled,
+       min(c.oldest) AS oldest_available_at,
+       extract(epoch FROM clock_timestamp() - min(c.oldest))::float8 AS oldest_available_age_s
+  FROM counts c LEFT JOIN awa.queue_meta m ON m.queue = c.queue
+ WHERE %(queue)s::text IS NULL OR c.queue = %(queue)s
+ GROUP BY c.queue, m.queue HAVING bool_or(c.is_listed)
+ ORDER BY c.queue
 
 
 -- name: resume_queue
