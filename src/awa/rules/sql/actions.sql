@@ -62,7 +62,7 @@ LANGUAGE sql IMMUTABLE RETURN (p_spec -> 'observe' = 'true') IS TRUE;
 -- The rules that claims have to apply. A watched rule costs them nothing while it is in force for
 -- no value.
 CREATE OR REPLACE VIEW awa.enforced_rules AS
-SELECT rule.id, rule.action, rule.spec, rule.queues, rule.guards_up_to
+SELECT rule.id, rule.action, rule.spec, rule.queues, rule.guards_up_to, rule.job_ids
   FROM awa.active_rules rule
  WHERE rule.action NOT IN (SELECT traits.action FROM awa.rule_actions traits
                             WHERE traits.is_watched)

@@ -29,6 +29,21 @@ BEGIN
                                   IS NOT FALSE));
 END $$;
 
+-- Returns the ids of the jobs at some positions of a lane, together with some other ids.
+-- index: ready_entries (lane_id, lane_seq)
+-- bound: the given positions
+CREATE OR REPLACE FUNCTION awa.given_job_ids(p_lane int, p_seqs int8multirange, p_ids bigint[])
+RETURNS int8multirange
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    RETURN (SELECT range_agg(int8range(given.id, given.id, '[]'))
+              FROM (SELECT entry.job_id FROM unnest(p_seqs) span CROSS JOIN LATERAL (
+                        SELECT entry.job_id FROM awa.ready_entries entry
+                         WHERE entry.lane_id = p_lane AND entry.lane_seq >= lower(span)
+                           AND entry.lane_seq < upper(span) OFFSET 0) entry
+                    UNION ALL SELECT unnest(p_ids)) given(id));
+END $$;
+
 -- Returns a job's value for a rule's `per`. p_name is what follows `tag:` or `arg:`.
 CREATE OR REPLACE FUNCTION awa.rule_value(p_per text, p_name text, p_kind text, p_tags text[],
                                           p_args json, p_metadata jsonb DEFAULT NULL)

@@ -303,9 +303,12 @@ BEGIN
     RETURN QUERY
     WITH verdicts AS MATERIALIZED (
         SELECT matched.*, traits.rank, traits.admits, traits.changes_jobs, tracked.since
-          FROM awa.rule_verdicts(p_lane, p_seqs, p_deferred,
-                                 ARRAY(SELECT rule.id FROM awa.enforced_rules rule
-                                        WHERE (rule.id = ANY (p_ignored)) IS NOT TRUE)) matched
+          FROM awa.rule_verdicts(p_lane, p_seqs, p_deferred, ARRAY(
+                   SELECT rule.id FROM awa.enforced_rules rule
+                    WHERE (rule.id = ANY (p_ignored)) IS NOT TRUE
+                      -- Thousands of operations may wait, each with a hold on a few jobs.
+                      AND (rule.job_ids IS NULL OR rule.job_ids && (
+                           SELECT awa.given_job_ids(p_lane, p_seqs, p_deferred))))) matched
           JOIN awa.rule_actions traits ON traits.action = matched.action
           LEFT JOIN LATERAL (
                SELECT tracked.since FROM awa.rule_values tracked
