@@ -1598,7 +1598,8 @@ CREATE VIEW awa.enforced_rules AS
     action,
     spec,
     queues,
-    guards_up_to
+    guards_up_to,
+    job_ids
    FROM awa.active_rules rule
   WHERE ((NOT (action IN ( SELECT traits.action
            FROM awa.rule_actions traits
@@ -3191,15 +3192,20 @@ CREATE INDEX batch_operation_events_by_time ON awa.batch_operation_events USING 
 CREATE INDEX batch_operation_events_of_gates ON awa.batch_operation_events USING btree (at) WHERE (action IS NOT NULL);
 CREATE INDEX batch_operation_events_operation_id_id_idx ON awa.batch_operation_events USING btree (operation_id, id);
 CREATE UNIQUE INDEX batch_operation_holds_expr_idx ON awa.batch_operation_holds USING btree (((released_at IS NULL))) WHERE (released_at IS NULL);
+CREATE INDEX batch_operations_begun ON awa.batch_operations USING btree (id) WHERE (state = ANY (ARRAY['running'::text, 'paused'::text, 'cancelling'::text]));
 CREATE INDEX batch_operations_finalized_at_idx ON awa.batch_operations USING btree (finalized_at) WHERE (finalized_at IS NOT NULL);
 CREATE INDEX batch_operations_first_operation_idx ON awa.batch_operations USING btree (first_operation) WHERE (first_operation IS NOT NULL);
+CREATE INDEX batch_operations_holding ON awa.batch_operations USING btree (priority, op_kind) WHERE ((state = ANY (ARRAY['pending'::text, 'scanning'::text, 'running'::text, 'paused'::text])) AND hold_jobs);
 CREATE UNIQUE INDEX batch_operations_idempotency_key_idx ON awa.batch_operations USING btree (idempotency_key) WHERE (idempotency_key IS NOT NULL);
+CREATE INDEX batch_operations_line ON awa.batch_operations USING btree (((state <> 'cancelling'::text)), priority, ((state = 'pending'::text)), submitted_at, id) WHERE (state = ANY (ARRAY['pending'::text, 'scanning'::text, 'running'::text, 'cancelling'::text]));
+CREATE INDEX batch_operations_order ON awa.batch_operations USING btree (GREATEST(submitted_at, not_before), id) WHERE (state = ANY (ARRAY['pending'::text, 'scanning'::text, 'running'::text, 'paused'::text]));
 CREATE INDEX batch_operations_priority_submitted_at_id_idx ON awa.batch_operations USING btree (priority, submitted_at, id) WHERE (state = ANY (ARRAY['pending'::text, 'scanning'::text, 'running'::text, 'paused'::text, 'cancelling'::text]));
 CREATE INDEX batch_operations_renames ON awa.batch_operations USING btree (submitted_at) WHERE ((op_kind = 'set_kind'::text) OR ((spec ->> 'op_kind'::text) = 'set_kind'::text));
 CREATE INDEX batch_operations_reruns ON awa.batch_operations USING btree (id) WHERE (op_kind = 'rerun'::text);
 CREATE INDEX batch_operations_retention_until_idx ON awa.batch_operations USING btree (retention_until) WHERE (retention_until IS NOT NULL);
 CREATE INDEX batch_operations_submitted_at_id_idx ON awa.batch_operations USING btree (submitted_at DESC, id DESC);
 CREATE INDEX batch_operations_undo_of_idx ON awa.batch_operations USING btree (undo_of) WHERE (undo_of IS NOT NULL);
+CREATE INDEX batch_operations_waiting ON awa.batch_operations USING btree (id) WHERE ((state = ANY (ARRAY['pending'::text, 'running'::text, 'paused'::text])) AND (waits_for IS NOT NULL));
 CREATE INDEX callbacks_applied_at_idx ON awa.callbacks USING btree (applied_at) WHERE (applied_at IS NOT NULL);
 CREATE INDEX callbacks_expires_at_idx ON awa.callbacks USING btree (expires_at) WHERE (resolved_at IS NULL);
 CREATE INDEX callbacks_job_id_idx ON awa.callbacks USING btree (job_id);
@@ -3260,6 +3266,7 @@ CREATE INDEX lane_claims_seqs_idx ON ONLY awa.lane_claims USING gist (seqs) WHER
 CREATE INDEX lane_kinds_by_lane ON awa.lane_kinds USING btree (lane_id);
 CREATE INDEX last_attempts_by_job ON awa.last_attempts USING btree (job_id);
 CREATE INDEX older_debounced_jobs_key_idx ON awa.older_debounced_jobs USING btree (key);
+CREATE INDEX overtaken_operations_by_overtaken ON awa.overtaken_operations USING btree (overtaken_id);
 CREATE INDEX owed_follow_ups_kind_id_idx ON awa.owed_follow_ups USING btree (kind, id);
 CREATE INDEX owed_follow_ups_owed_at_idx ON awa.owed_follow_ups USING btree (owed_at);
 CREATE INDEX past_runtimes_ended_at_idx ON awa.past_runtimes USING btree (ended_at);
@@ -3286,6 +3293,8 @@ CREATE INDEX rule_tallies_rule_id_is_merged_at_idx ON awa.rule_tallies USING btr
 CREATE INDEX rules_created_at_id_idx ON awa.rules USING btree (created_at, id) WHERE (ended_at IS NULL);
 CREATE INDEX rules_created_at_id_idx1 ON awa.rules USING btree (created_at DESC, id DESC);
 CREATE INDEX rules_ended_at_idx ON awa.rules USING btree (ended_at) WHERE (ended_at IS NOT NULL);
+CREATE INDEX rules_except_holds ON awa.rules USING btree (created_at) WHERE (action <> 'hold'::text);
+CREATE INDEX rules_standing ON awa.rules USING btree (id) WHERE ((ended_at IS NULL) AND (guards_up_to IS NULL));
 CREATE INDEX rules_unclosed ON awa.rules USING btree (ended_at) WHERE ((ended_at IS NOT NULL) AND (closed_at IS NULL));
 CREATE INDEX runtimes_by_release ON awa.runtimes USING btree (release) WHERE (release IS NOT NULL);
 CREATE INDEX runtimes_ended ON awa.runtimes USING btree (ended_at) WHERE (ended_at IS NOT NULL);
