@@ -267,6 +267,12 @@ async def fates(target: Target, operation: Operation, unretried: str = "failed")
     )
 
 
+async def pauses(target: Target, queues: list[str]) -> list[Row]:
+    """Return when each database has paused these queues."""
+    found = await each(target, lambda conn: run.rows(conn, "records/pauses", {"queues": queues}))
+    return [row for rows in found.values() for row in rows]
+
+
 async def events(target: Target, operation: Operation) -> list[Event]:
     """Return the events of an operation, oldest first."""
     databases = only(as_databases(target), parts_of(operation))

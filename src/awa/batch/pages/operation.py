@@ -37,7 +37,6 @@ from awa.batch.undoing.undo import why_not_undoable
 from awa.batch.watching import statuses, unmatched_values
 from awa.batch.watching.progress import OperationStatus
 from awa.core.checks import check_reason
-from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import NotFound, TooSlow, ValidationError
 from awa.core.query.filter import JobFilter
@@ -48,7 +47,7 @@ from awa.toolkit.console.pages import PageRoute, go
 from awa.toolkit.console.render import render
 from awa.toolkit.console.shown import as_texts, edited, refuse_another_pause, refuse_overwriting
 from awa.toolkit.console.sorting import page_rows
-from awa.toolkit.fleet import Target, each
+from awa.toolkit.fleet import Target
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, served
 from awa.toolkit.http.fleet import target_of
@@ -209,9 +208,7 @@ async def _since(target: Target, operation: Operation) -> dict[str, Any]:
         fates = await service.fates(target, operation, repairs.unretried_fate(operation))
     except TooSlow as error:
         return {"since": None, "since_slow": error}
-    params = {"queues": fates.paused}
-    found = await each(target, lambda conn: run.rows(conn, "records/pauses", params))
-    pauses = [row for rows in found.values() for row in rows]
+    pauses = await service.pauses(target, fates.paused)
     return {"since": fates, "since_slow": None, "pauses": pauses}
 
 
