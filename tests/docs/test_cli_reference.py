@@ -16,7 +16,9 @@ from tests.docs.pages import INLINE_COMMAND, Block, blocks, name_of, pages, text
 def test_all_exit_codes_are_documented() -> None:
     page = text_of("docs/reference/errors.md")
     codes = [
-        value for name, value in vars(errors).items() if name.isupper() and isinstance(value, int)
+        value
+        for name, value in vars(errors).items()
+        if name.isupper() and isinstance(value, int) and "_MAX" not in name
     ]
     assert codes
     assert [code for code in codes if f"\n| {code} |" not in page] == []

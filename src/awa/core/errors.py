@@ -13,6 +13,7 @@ from typing import Any, ClassVar, Final
 # An error may repeat its input, which can have any size.
 MESSAGE_MAX_CHARS: Final = 4_000
 FIELD_MAX_CHARS: Final = 1_000
+FIELDS_MAX: Final = 50
 CONTINUED: Final = "\n      | "  # further right than any command that Awa suggests
 _UNMARKED_BREAK: Final = re.compile(r"\r\n|\n(?! {6}\| )|[\r\v\f\x1c-\x1e\x85\u2028\u2029]")
 

@@ -17,7 +17,15 @@ import orjson
 import typer
 
 from awa.core import errors
-from awa.core.errors import MESSAGE_MAX_CHARS, AwaError, abridged, install_hint, marked, nearest
+from awa.core.errors import (
+    FIELDS_MAX,
+    MESSAGE_MAX_CHARS,
+    AwaError,
+    abridged,
+    install_hint,
+    marked,
+    nearest,
+)
 from awa.toolkit.cli.options import without_passwords
 from awa.toolkit.cli.suggestions import chosen_database, in_same_database
 from awa.toolkit.cli.terminal import escaped_json, printable
@@ -37,8 +45,6 @@ INTERRUPTED: Final = 130
 """Ctrl-C: 128 + SIGINT."""
 BROKEN_PIPE: Final = 141
 """The reader of the output has ended (`awa job list | head -1`): 128 + SIGPIPE."""
-
-FIELDS_MAX: Final = 50
 
 # `typer.TyperException`, which older versions of typer have as click's exception.
 _USAGE_ERROR: Final = [base for base in typer.BadParameter.mro() if hasattr(base, "exit_code")][-1]

@@ -22,6 +22,7 @@ from starlette.types import Scope
 
 from awa.core.db.errors import UNKNOWN_OUTCOME_HINT, Failure, classify
 from awa.core.errors import (
+    FIELDS_MAX,
     AwaError,
     DatabaseError,
     FieldProblem,
@@ -36,7 +37,6 @@ from awa.toolkit.hints import for_database
 log = Log("awa.api")
 
 RETRY_AFTER_S = 5
-FIELDS_MAX = 50
 TEXT_MAX_CHARS = 1_000
 
 STATUS_OF_CODE: Mapping[str, int] = {
