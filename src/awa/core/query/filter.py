@@ -270,7 +270,8 @@ class JobFilter(BaseModel):
             `args_in`.
         large_args: With "include", conditions on arguments also check arguments above 1 MiB (256
             KiB compressed). By default, those jobs are left out.
-        anywhere: This value occurs as a whole word in an argument, result or error, ignoring case.
+        anywhere: This value occurs as a whole word in an argument, result, error, tag, context or
+            metadata, ignoring case.
         concurrency_key: The job has this concurrency key.
         concurrency_keys: The job has one of these concurrency keys.
         concurrency_key_prefix: The job's concurrency key starts with this text.
