@@ -32,7 +32,6 @@ CHECKED = {
     "core/arguments/schemas.py": "_use_prebuilt",
     "core/db/jit.py": "_maybe_prepare_gen _pipeline _process_results",
     # core/db/own_pool.py reads `_configure` of the application's pool. The search misses that name.
-    "core/interpreter/abandoned.py": "_log_destroy_pending",
     "core/interpreter/bytecode.py": "co_code opmap opname",
     "core/interpreter/containers.py": "get_referents",
     "core/interpreter/cycles.py": "_is_gil_enabled get_referents getrefcount",

@@ -78,3 +78,23 @@ async def test_task_can_use_the_pool_while_it_is_being_cancelled(database_url: s
         await task
     await pool.close()
     assert results == [1]
+
+
+async def test_pool_connects_after_all_other_tasks_were_cancelled(database_url: str) -> None:
+    before = asyncio.all_tasks()
+    async with make_pool(database_url, max_size=2, timeout_s=10) as pool:
+        await pool.wait()
+        for task in asyncio.all_tasks() - before:
+            task.cancel()
+        await eventually(lambda: asyncio.all_tasks() <= before)
+        async with connection(pool) as first, connection(pool) as second:
+            assert first is not second
+
+
+async def test_program_can_wait_for_all_other_tasks(database_url: str) -> None:
+    before = asyncio.all_tasks()
+    async with make_pool(database_url) as pool:
+        async with connection(pool):
+            pass
+        async with asyncio.timeout(10):
+            await asyncio.gather(*asyncio.all_tasks() - before)

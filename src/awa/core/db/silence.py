@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import math
 from collections.abc import Callable
+from dataclasses import dataclass
 from time import monotonic
 from typing import Protocol
 
@@ -24,17 +24,27 @@ class Watched(Protocol):
     probe: Borrow | None
 
     async def connect(self) -> Connection: ...
+    async def schedule_task(self, task: Check, delay: float) -> None: ...
     def connections(self) -> list[Connection]: ...
     def allowed_size(self) -> int: ...
     def disconnect_idle(self) -> None: ...
 
 
-async def watch(weak_pool: Callable[[], Watched | None]) -> None:
-    """Check a pool at intervals, without keeping it alive."""
-    probed_s = -math.inf
-    while True:
-        await asyncio.sleep(dead_connections.CHECK_INTERVAL_S)
-        probed_s = await _check(weak_pool(), probed_s)
+@dataclass
+class Check:
+    """Checks a pool at intervals, without keeping it alive."""
+
+    weak_pool: Callable[[], Watched | None]
+    probed_s: float = -math.inf
+
+    async def run(self) -> None:
+        """Check now, and schedule the next check."""
+        if (pool := self.weak_pool()) is None:
+            return
+        try:
+            self.probed_s = await _check(pool, self.probed_s)
+        finally:
+            await pool.schedule_task(self, dead_connections.CHECK_INTERVAL_S)
 
 
 def _silent(pool: Watched) -> list[Connection]:
@@ -43,9 +53,9 @@ def _silent(pool: Watched) -> list[Connection]:
     return [conn for conn in pool.connections() if dead_connections.is_silent(conn, after_s)]
 
 
-async def _check(pool: Watched | None, probed_s: float) -> float:
+async def _check(pool: Watched, probed_s: float) -> float:
     """Ask the server about the silent connections. Returns the next call's `probed_s`."""
-    if pool is None or not (silent := _silent(pool)):
+    if not (silent := _silent(pool)):
         return -math.inf
     address = f"{silent[0].info.host}:{silent[0].info.port}"
     try:
