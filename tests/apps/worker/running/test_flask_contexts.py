@@ -30,7 +30,7 @@ def app():
 @pytest.fixture
 def run_twice(client, app):
     async def run(handler):
-        task = client.task(handler)
+        task = client.task(handler, max_attempts=1)
         jobs = [await task.enqueue(), await task.enqueue()]
         with app.app_context():
             await client.start([("default", 2)], roles=["worker"])
@@ -63,6 +63,21 @@ async def test_context_ends_in_the_thread_of_its_handler(app, run_twice):
         return threading.get_ident()
 
     assert sorted(await run_twice(thread)) == sorted(ended_in[:2])
+
+
+@pytest.mark.parametrize("is_async", [True, False])
+@pytest.mark.parametrize("middleware", [None, of_tenant])
+async def test_job_may_leave_a_context_that_it_has_pushed(client, run_twice, is_async, middleware):
+    def pushes() -> int:
+        Flask("of_the_job").app_context().push()
+        return in_thread()
+
+    async def pushes_on_loop() -> int:
+        return pushes()
+
+    if middleware:
+        client.middleware(middleware)
+    assert await run_twice(pushes_on_loop if is_async else pushes) == [1, 1]
 
 
 async def test_eager_job_uses_the_context_of_its_test(client, app):

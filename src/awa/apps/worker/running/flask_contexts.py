@@ -7,7 +7,8 @@ discard each other's writes.
 from __future__ import annotations
 
 import sys
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Any, Final
 
 from awa.core.tasks.batching import RUNS_ALONE
@@ -21,5 +22,15 @@ def own_flask_context() -> AbstractContextManager[object, Any]:
     # Another thread may still be importing Flask. In awa.testing, jobs use the test's context.
     if not hasattr(flask, "has_app_context") or not flask.has_app_context() or RUNS_ALONE.get():
         return nullcontext()
-    context: AbstractContextManager[object, Any] = flask.current_app.app_context()
-    return context
+    return _new_context(flask)
+
+
+@contextmanager
+def _new_context(flask: Any) -> Iterator[None]:
+    with flask.current_app.app_context() as own:
+        try:
+            yield
+        finally:
+            # Flask refuses to pop a context below one that the job has left, as a factory may.
+            while flask.globals.app_ctx.g is not own.g:
+                flask.globals.app_ctx.pop()
