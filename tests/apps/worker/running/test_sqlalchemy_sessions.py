@@ -1,6 +1,7 @@
 """A session of SQLAlchemy that a job leaves open doesn't reach the next job."""
 
 import asyncio
+from contextlib import suppress
 from contextvars import ContextVar
 
 import psycopg
@@ -84,6 +85,18 @@ async def test_middleware_commits_what_the_handler_has_written(client, engine, i
         current.get().execute(WRITE, {"name": name})
 
     client.middleware(on_loop if is_async else in_thread)
+    assert await written(client, write, "first", "second") == {"first", "second"}
+
+
+async def test_error_that_the_job_catches_keeps_its_transaction(client, engine):
+    async def write(name: str) -> None:
+        with Session(engine) as session:
+            await asyncio.to_thread(session.execute, WRITE, {"name": name})
+            with suppress(ValueError):
+                await asyncio.to_thread(int, name)
+            await asyncio.to_thread(session.commit)
+
+    watch_threads(asyncio.get_running_loop())
     assert await written(client, write, "first", "second") == {"first", "second"}
 
 

@@ -186,7 +186,7 @@ def _run(
         watch_sessions()
     with application_code(), ExitStack() as stack:
         if job.kind != "celery":  # its tasks share the state of their process, as in Celery
-            stack.enter_context(ThreadSessions(None))
+            stack.enter_context(ThreadSessions())
             stack.enter_context(own_flask_context())
         for context in contexts:
             stack.enter_context(context(job))

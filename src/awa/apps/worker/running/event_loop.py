@@ -121,7 +121,7 @@ def _call_for_attempt(call: ThreadCall) -> Any:
     calls = attempt.ledger.thread_calls
     calls[get_ident()] = attempt
     try:
-        with ThreadSessions(attempt, may_continue=True):
+        with ThreadSessions(may_continue=True):
             return call.run()
     except BaseException:
         attempt.note_sync_code()

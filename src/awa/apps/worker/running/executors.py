@@ -182,7 +182,7 @@ class InThread(Executor):
             return handler(job)
         # Only this thread can end what the handler leaves open in it.
         with (
-            ThreadSessions(attempt, may_continue=bool(tasks.middleware)),
+            ThreadSessions(may_continue=bool(tasks.middleware)),
             nullcontext() if tasks.middleware else own_flask_context(),
         ):
             return tasks.call_sync(handler, job)

@@ -34,6 +34,7 @@ class _Owner(NamedTuple):
 
     attempt: Attempt | None
     task: ref[asyncio.Task[Any]] | None
+    call: ThreadSessions | None
 
     @property
     def has_ended(self) -> bool:
@@ -45,6 +46,7 @@ class _Begun(threading.local):
 
     def __init__(self) -> None:
         self.owners: WeakKeyDictionary[Any, _Owner] = WeakKeyDictionary()
+        self.latest_call: ThreadSessions | None = None
 
 
 _begun: Final = _Begun()
@@ -62,19 +64,20 @@ class ThreadSessions:
     """Ends the transactions of this thread around a call of a job.
 
     With `may_continue`, the job's async code may still commit after the call has returned. Its
-    transactions then stay open until the thread's first call after the end of the job.
+    transactions then stay open until the thread's first call after the end of the job. A call that
+    raises ends only the transactions that it has begun, because the job may catch the error.
     """
 
-    def __init__(self, attempt: Attempt | None, *, may_continue: bool = False) -> None:
-        self._attempt = attempt
+    def __init__(self, *, may_continue: bool = False) -> None:
         self._may_continue = may_continue
 
     def __enter__(self) -> None:
+        _begun.latest_call = self
         _roll_back(lambda owner: owner.has_ended)
 
     def __exit__(self, raised: type[BaseException] | None, *_: object) -> None:
         is_over = raised is not None or not self._may_continue
-        _roll_back(lambda owner: owner.has_ended or (is_over and owner.attempt is self._attempt))
+        _roll_back(lambda owner: owner.has_ended or (is_over and owner.call is self))
 
 
 async def end_sessions_of(runner: asyncio.Task[Any], attempt: Attempt) -> None:
@@ -106,7 +109,8 @@ def _record_owner(_session: object, transaction: Any) -> None:
     if job is not None and transaction.parent is None and not RUNS_ALONE.get():
         task = asyncio.current_task() if running_loop() else None
         attempt = job._attempt if isinstance(job, RunningJob) else None
-        _begun.owners[transaction] = _Owner(attempt, ref(task) if task else None)
+        owner = _Owner(attempt, ref(task) if task else None, _begun.latest_call)
+        _begun.owners[transaction] = owner
 
 
 def _open_sessions(is_left: Callable[[_Owner], bool]) -> list[Any]:
