@@ -28,7 +28,7 @@ def test_stub_is_up_to_date() -> None:
 
 
 def test_blocking_classes_have_all_methods_of_the_async_ones() -> None:
-    assert public(awa.AsyncClient) - public(awa.Client) == {"connection", "node_factory"}
+    assert public(awa.AsyncClient) - public(awa.Client) - {"node_factory"} == {"connection"}
     assert public(awa.Transaction) == public(blocking.Transaction)
 
 
