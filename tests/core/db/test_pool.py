@@ -3,7 +3,9 @@
 import asyncio
 
 import pytest
+from psycopg_pool import AsyncConnectionPool
 
+from awa.core.db.own_pool import OwnPool
 from awa.core.db.pool import Pool, connection, first_in_line, make_pool
 from tests.fixtures.waiting import eventually
 
@@ -98,3 +100,10 @@ async def test_program_can_wait_for_all_other_tasks(database_url: str) -> None:
             pass
         async with asyncio.timeout(10):
             await asyncio.gather(*asyncio.all_tasks() - before)
+
+
+async def test_pool_connects_if_psycopg_bypasses_run_task(database_url: str, monkeypatch) -> None:
+    monkeypatch.setattr(OwnPool, "run_task", AsyncConnectionPool.run_task)
+    pool = make_pool(database_url, max_size=2, timeout_s=10)
+    async with pool, connection(pool) as first, connection(pool) as second:
+        assert first is not second
