@@ -291,7 +291,7 @@ def check_payload(payload: object, *, field: str = "payload") -> Any:
         written = json.dumps({field: payload})
     except orjson.JSONEncodeError as problem:
         raise invalid_field(field, f"can't be stored: {problem}") from problem
-    if b"\\u0000" in written:
+    if json.has_nul(written):
         raise invalid_field(field, "must not contain the NUL character")
     if (size := json.size_in_jsonb(written)) > PAYLOAD_MAX_BYTES:
         raise invalid_field(

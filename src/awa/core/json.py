@@ -326,6 +326,11 @@ def _items(container: object) -> Iterator[tuple[str, object]]:
     return iter(())
 
 
+def has_nul(text: bytes) -> bool:
+    """Return whether JSON contains a NUL character, which jsonb rejects."""
+    return b"\\u0000" in text and b"\\u0000" in text.replace(b"\\\\", b"")
+
+
 def size_in_jsonb(text: bytes) -> int:
     """Return the size of compact JSON after jsonb has written out `1e308` with all its digits."""
     numbers = _STRING_OR_EXPONENT.findall(text) if _MAY_HAVE_EXPONENT.search(text) else ()

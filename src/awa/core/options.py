@@ -331,7 +331,7 @@ def check_metadata(metadata: object) -> dict[str, Any]:
         written = exact_json.dumps(dict(metadata))
     except orjson.JSONEncodeError as problem:
         raise invalid_field("metadata", f"can't be stored: {problem}") from problem
-    if b"\\u0000" in written:
+    if exact_json.has_nul(written):
         raise invalid_field("metadata", "must not contain the NUL character")
     plain: dict[str, Any] = exact_json.loads(written)
     size = metadata_bytes(plain)

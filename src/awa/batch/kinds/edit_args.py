@@ -17,7 +17,7 @@ from awa.batch.kinds.changes import Changes
 from awa.batch.kinds.effects import Effect, values
 from awa.batch.kinds.sources import EDITABLE
 from awa.core.errors import FieldProblem, Forbidden, invalid_field
-from awa.core.json import STRICT, dumps, loads, loads_strictly
+from awa.core.json import STRICT, dumps, has_nul, loads, loads_strictly
 from awa.core.jsonb import restore_floats, shortest_form
 from awa.core.pydantic_errors import checked_by
 from awa.core.query.redaction.masking import hidden_from_filters, hidden_in_output
@@ -64,7 +64,7 @@ def _check_values(values: dict[str, Any]) -> dict[str, Any]:
         text = dumps(shortest_form(values))
     except (TypeError, ValueError, RecursionError) as problem:
         raise invalid_field("set", f"is not valid JSON: {problem}") from None
-    if len(text) > VALUES_MAX_BYTES or b"\\u0000" in text.replace(b"\\\\", b""):
+    if len(text) > VALUES_MAX_BYTES or has_nul(text):
         raise invalid_field("set", f"at most {VALUES_MAX_BYTES:,} bytes, without NUL characters")
     return dict(loads(dumps(values)))  # without subclasses, which the driver refuses
 

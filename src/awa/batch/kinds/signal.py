@@ -14,7 +14,7 @@ from awa.batch.kinds.changes import DUE, Changes
 from awa.batch.kinds.effects import Effect
 from awa.batch.kinds.sources import UNENDED_OR_RUNNING
 from awa.core.checks import check_kind
-from awa.core.json import loads_strictly
+from awa.core.json import has_nul, loads_strictly
 from awa.core.jsonb import restore_floats, shortest_form
 from awa.core.pydantic_errors import checked_by, refused
 from awa.core.states import WAITING_STATES, JobState
@@ -33,7 +33,7 @@ def _check_payload(value: object, info: ValidationInfo) -> object:
         text = orjson.dumps(shortest_form(payload))
     except (TypeError, ValueError, RecursionError):
         raise refused('expected JSON, such as true, "a text" or {"by": "ada"}') from None
-    if len(text) > PAYLOAD_MAX_BYTES or b"\\u0000" in text.replace(b"\\\\", b""):
+    if len(text) > PAYLOAD_MAX_BYTES or has_nul(text):
         raise refused(f"at most {PAYLOAD_MAX_BYTES:,} bytes, without NUL characters")
     return payload
 

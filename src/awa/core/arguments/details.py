@@ -30,6 +30,7 @@ from awa.core.arguments.changed_values import (
     refuse_changes,
 )
 from awa.core.arguments.factories import is_computed
+from awa.core.json import has_nul
 
 Details: TypeAlias = dict[str, Any]
 # Returns a JSON value as the class with this name, without the omitted keys. Raises ValueError.
@@ -173,7 +174,7 @@ def shape_of_details(owner: str, original: Any, read: Any) -> dict[str, Details]
     """Return the details of a call's arguments, for its shape. Raises ValidationError."""
     if not (details := details_of(original, read)):
         return {}
-    if len(text := orjson.dumps(details)) > SHAPE_MAX_BYTES or b"\\u0000" in text:
+    if len(text := orjson.dumps(details)) > SHAPE_MAX_BYTES or has_nul(text):
         description = "with all fields of models set, and with fixed offsets for time zones"
         refuse_changes(owner, [Change("", description, "pass fewer of them in one call")])
     return {"details": details}

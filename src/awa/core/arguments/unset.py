@@ -27,6 +27,7 @@ from awa.core.arguments.changed_values import are_equal, confusions, per_class
 from awa.core.arguments.details import SHAPE_MAX_BYTES, is_model, parts_of
 from awa.core.arguments.factories import is_computed
 from awa.core.arguments.schemas import nodes_of
+from awa.core.json import has_nul
 
 A = TypeVar("A")
 Keys: TypeAlias = dict[str, Any]
@@ -82,7 +83,7 @@ class UnsetFields:
             fits = partial(self._fits, value, document, read)
             keys = next(filter(fits, _choices(defaults)), keys)
         size = len(written := to_json(keys))
-        return keys if keys and size <= SHAPE_MAX_BYTES and b"\\u0000" not in written else None
+        return keys if keys and size <= SHAPE_MAX_BYTES and not has_nul(written) else None
 
     def _fits(self, value: object, document: Any, read: Read[Any], keys: Keys) -> bool:
         try:

@@ -40,6 +40,7 @@ from awa.core.checks import (
     TAG_MAX_CHARS,
 )
 from awa.core.errors import FieldProblem, ValidationError, invalid_fields, shortened
+from awa.core.json import has_nul
 from awa.core.jsonb import restore_floats, shortest_form
 from awa.core.pydantic_errors import checked_by, field_problems, refused
 from awa.core.query import listed
@@ -139,7 +140,7 @@ def _json_container(value: object) -> object:
         orjson.dumps(value)  # rejects other integers beyond 64 bits, and keys that aren't text
     except (TypeError, ValueError, RecursionError) as problem:
         raise refused(f"is not valid JSON: {problem}") from None
-    if b"\\u0000" in text:
+    if has_nul(text):
         raise refused("must not contain NUL characters")
     if len(text) > ARGS_CONTAINS_MAX_BYTES:
         raise refused(f"at most {ARGS_CONTAINS_MAX_BYTES} bytes of JSON")

@@ -16,6 +16,7 @@ from awa.core import lazy
 from awa.core.arguments.payload import encode
 from awa.core.arguments.wrappers import VARIADIC, signature_of
 from awa.core.errors import ValidationError
+from awa.core.json import has_nul
 from awa.core.tasks.task import Task
 
 if TYPE_CHECKING:
@@ -50,7 +51,7 @@ def args_form(task: Task[Any], *, is_utf8: bool) -> dict[str, Any] | None:
             text = json.dumps(stored, ensure_ascii=False, allow_nan=False).encode()
         except (TypeError, ValueError, ValidationError):  # such as a sentinel, which no job stores
             continue
-        if b"\\u0000" not in text and (is_utf8 or text.isascii()):
+        if not has_nul(text) and (is_utf8 or text.isascii()):
             defaults[name] = stored
     return {"defaults": defaults, "floats": floats} if defaults or floats else None
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
@@ -172,7 +173,7 @@ def _shown_args(task: Any, entry: Any) -> Any:
     named |= {rest: args[len(names) :]} if len(args) > len(names) else {}
     named |= {"task": entry.task} if task is None else {}
     text = json.dumps(named, default=lambda value: f"<{type(value).__name__}>", skipkeys=True)
-    return json.loads(text.replace("\\u0000", ""), parse_constant=str)
+    return json.loads(re.sub(r"(\\\\)|\\u0000", r"\1", text), parse_constant=str)
 
 
 def _times(schedule: Any) -> str | timedelta:
