@@ -123,3 +123,24 @@ async def test_leader_of_a_fleet_reads_the_other_databases_without_spans(
         async with databases["eu"]() as conn:
             await run.value(conn, "db/now")
         assert not traced.has("db/now")
+
+
+async def test_statements_accept_the_comments_of_the_instrumentation(database_url: str) -> None:
+    instrumentor = instrumentation.PsycopgInstrumentor()
+    options = {"tracer_provider": TracerProvider(), "skip_dep_check": True}
+    instrumentor.instrument(enable_commenter=True, **options)
+    try:
+        async with awa.AsyncClient(database_url) as client:
+
+            @client.task
+            async def add(a: int) -> int:
+                async with client.transaction() as tx:
+                    (one,) = await tx.fetch_all("SELECT 1 AS n")
+                    (other,) = await tx.fetch_all("SELECT %s::int AS n", a)
+                return one["n"] + other["n"]
+
+            await client.migrate()
+            await client.start([("default", 1)])
+            assert await client.result(await add.enqueue(2), timeout=60) == 3
+    finally:
+        instrumentor.uninstrument()

@@ -45,7 +45,7 @@ async def execute(
     code = _code_of(query) if params and "$" in query else ""
     highest = max(map(int, _NUMBERED.findall(code)), default=0)
     if not highest or _PSYCOPG.search(code):
-        return await conn.cursor(row_factory=dict_row).execute(query.encode(), values)
+        return await conn.cursor(row_factory=dict_row).execute(query, values)
     if highest == 1 and is_collection and not isinstance(values, Mapping):
         return await _with_list(conn, query, code, params[0])
     return await _numbered(conn, query, params if isinstance(values, Mapping) else values)
@@ -81,7 +81,7 @@ def _can_be_array(value: object) -> bool:
 
 
 async def _numbered(conn: psycopg.AsyncConnection[Any], query: str, values: Any) -> Cursor:
-    return await AsyncRawCursor(conn, row_factory=dict_row).execute(query.encode(), values)
+    return await AsyncRawCursor(conn, row_factory=dict_row).execute(query, values)
 
 
 def _code_of(query: str) -> str:

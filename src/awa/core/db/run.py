@@ -83,7 +83,7 @@ async def count(conn: Connection, name: str, params: Params | None = None) -> in
 async def script(conn: Connection, name: str) -> None:
     """Run several statements without parameters and results."""
     with mapped_errors():
-        await conn.execute(catalog.text(name).encode())
+        await conn.execute(catalog.text(name))
 
 
 async def tuples(
