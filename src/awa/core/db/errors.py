@@ -58,7 +58,10 @@ NO_CONNECTION_HINT: Final = (
 _MIGRATE_HINT = "run: awa migrate"
 _OTHER_SCHEMA: Final = "this database has no awa schema of this version"
 _MISSING: Final = (pg.InvalidSchemaName, pg.UndefinedTable, pg.UndefinedFunction)
-_PREPARED_HINT: Final = "remove prepare=True if a pooler doesn't support prepared statements"
+_PREPARED_HINT: Final = (
+    "if a pooler doesn't support prepared statements, remove prepare=True, and open your own "
+    "connections with prepare_threshold=None (psycopg) or statement_cache_size=0 (asyncpg)"
+)
 _HINTS: Final[dict[type[Exception], str]] = {
     pg.DuplicatePreparedStatement: _PREPARED_HINT,
     pg.InvalidSqlStatementName: _PREPARED_HINT,
