@@ -88,7 +88,7 @@ async def drain(
         queue: The queue to drain. By default, it drains the queues of all tasks, and "default".
         now: A timezone-aware datetime to use as the current time for scheduled jobs, retries,
             workflow timers and the `not_before` of operations. Freezing the clock in your test has
-            the same effect.
+            the same effect. It applies only to this call, so pass it to later calls too.
         max_jobs: The maximum number of attempts to run, as a guard against endless loops.
         reraise: Whether to raise a handler's exception, after storing the outcome.
 
