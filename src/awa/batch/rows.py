@@ -431,7 +431,8 @@ class PreviewSummary(TypedDict):
         list[_Object], "the first matched jobs, ordered by id; `after` has new values"
     ]
     breakdown: Annotated[
-        dict[str, dict[str, int]], "all matched jobs by queue, kind, state and priority"
+        dict[str, dict[str, int]],
+        "all matched jobs by queue, kind, state and priority; at most 100 values of each",
     ]
     moves: Annotated[list[Move], "for jobs that change their queue: how the queues differ"]
     times: Annotated[Times, "when the jobs are due or have ended, before and after the change"]

@@ -41,7 +41,7 @@ async def approve(
             "reason": row["reason"],
             "needs approval": f"because {request['why']}",
         }
-        breakdown = breakdown_lines(request["breakdown"] or {})
+        breakdown = breakdown_lines(request["breakdown"] or {}, approval.BREAKDOWN_MAX_VALUES)
         out.show(Group(*breakdown, fields_table(facts), Text(approval.title(row), "bold")))
         out.warn(approval.warnings(row))
         if out.can_ask and not yes:

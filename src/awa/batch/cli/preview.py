@@ -54,7 +54,7 @@ def _sections(preview: Preview, max_jobs: int | None = None) -> list[list[Render
 def _outline_sections(lead: Outline) -> list[list[RenderableType]]:
     return [
         sample_lines(lead.sample),
-        breakdown_lines(lead.breakdown),
+        breakdown_lines(lead.breakdown, lead.listed_max),
         _comparison(lead.facts),
         [Text(remark.text) for remark in lead.remarks],
         _notes("Left out:", lead.left_out, "To change these jobs anyway", ""),

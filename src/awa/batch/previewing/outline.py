@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from awa.batch import wording
 from awa.batch.advice.consequence_words import as_warnings
+from awa.batch.counting.tally import BREAKDOWN_MAX_VALUES
 from awa.batch.kinds import other_states
 from awa.batch.kinds.base import KINDS, UNDO
 from awa.batch.kinds.cancel import Cancel
@@ -80,6 +81,8 @@ class Outline:
     """Whether more jobs may be left out than were counted."""
     remarks: Sequence[Note] = ()
     """The facts that are no hazard, such as that an approval is required."""
+    listed_max: int = BREAKDOWN_MAX_VALUES
+    """The most values that a dimension of the breakdown lists."""
 
 
 def outline(preview: Mapping[str, Any]) -> Outline:

@@ -31,6 +31,7 @@ from awa.core.units.rates import per_second, with_sample
 from awa.toolkit.fleet import Target
 
 RATE_WINDOW_S: Final = 10.0
+AHEAD_COUNTED_MAX: Final = 19
 
 
 class Watched(Operation):
@@ -239,9 +240,10 @@ def _not_begun(operation: Operation, now: datetime, ahead: int, side_by_side: in
 def _turn(ahead: int, side_by_side: int) -> _Wait | None:
     if ahead < side_by_side:
         return None
+    count = ahead if ahead < AHEAD_COUNTED_MAX else f"{ahead} or more"
     return _Wait(
         "waiting for its turn",
-        f"Waiting for its turn. Operations ahead: {ahead}. At most {side_by_side} run at the same "
+        f"Waiting for its turn. Operations ahead: {count}. At most {side_by_side} run at the same "
         "time.",
     )
 

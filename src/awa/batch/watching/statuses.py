@@ -5,15 +5,21 @@ from datetime import UTC, datetime
 from typing import Final
 
 from awa.batch import service
+from awa.batch.gates import approval
 from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState
 from awa.batch.records.parts import parts_of
 from awa.batch.rows import Hold, Operation
-from awa.batch.watching.progress import OperationStatus, fleet_status, operation_status
+from awa.batch.watching.progress import (
+    AHEAD_COUNTED_MAX,
+    OperationStatus,
+    fleet_status,
+    operation_status,
+)
 from awa.core.fleet.gather import is_fleet
 from awa.core.settings import Settings
 from awa.toolkit.fleet import Target
 
-ACTIVE_MAX_ROWS: Final = 20
+ACTIVE_MAX_ROWS: Final = AHEAD_COUNTED_MAX + 1
 _TAKES_A_PLACE: Final = ACTIVE_OPERATION_STATES - {OperationState.PAUSED}
 
 
@@ -22,7 +28,8 @@ async def read(
 ) -> list[OperationStatus]:
     """Return the status of each operation."""
     competes = any(operation["state"] in _TAKES_A_PLACE for operation in operations)
-    competitors = await in_states(target, _TAKES_A_PLACE if competes else ())
+    active = await in_states(target, _TAKES_A_PLACE if competes else ())
+    competitors = list(filter(_may_run, active))
     has_leader = await service.leaders(target)
 
     def status_of(operation: Operation) -> OperationStatus:
@@ -52,6 +59,12 @@ async def in_states(target: Target, states: Iterable[str]) -> list[Operation]:
         for state in states
     ]
     return [row for rows, _ in pages for row in rows]
+
+
+def _may_run(operation: Operation) -> bool:
+    not_before = operation.get("not_before")
+    is_due = not_before is None or not_before <= datetime.now(UTC)
+    return is_due and not approval.is_requested(operation.get("approval"))
 
 
 def _runs_before(other: Operation, operation: Operation) -> bool:

@@ -29,8 +29,8 @@ _COMPARED_COLUMNS: Final = (Column("due", "DUE"), Column("tags", "TAGS", elastic
 _IF_DIFFERENT: Final = frozenset({"state", "priority", "due", "tags"})
 
 
-def breakdown_lines(breakdown: Mapping[str, Any]) -> list[RenderableType]:
-    """Show the numbers of jobs by queue, kind and so on."""
+def breakdown_lines(breakdown: Mapping[str, Any], listed_max: int) -> list[RenderableType]:
+    """Show the numbers of jobs by queue, kind and so on. Longer lists were cut at `listed_max`."""
     table = Table(box=None, pad_edge=False, show_header=False)
     table.add_column(style="bold", no_wrap=True)
     table.add_column(overflow="fold")
@@ -41,7 +41,8 @@ def breakdown_lines(breakdown: Mapping[str, Any]) -> list[RenderableType]:
         most = len(pairs) if dimension == "database" else BREAKDOWN_VALUES
         labels = [f"{value}: {count:,}" for value, count in pairs[:most]]
         if len(pairs) > most:
-            labels.append(f"and {len(pairs) - BREAKDOWN_VALUES} more")
+            least = "at least " if len(pairs) >= listed_max else ""
+            labels.append(f"and {least}{len(pairs) - most} more")
         table.add_row(f"by {dimension}", Text(", ".join(labels)))
     return [table] if table.row_count else []
 
