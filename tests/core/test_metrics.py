@@ -3,11 +3,12 @@
 import asyncio
 from dataclasses import dataclass
 
+import prometheus_client
 import pytest
 
 import awa
 from awa.batch import metrics
-from awa.core.telemetry.metrics import registry
+from awa.core.telemetry.metrics import read_metrics, registry
 
 
 @dataclass
@@ -71,3 +72,12 @@ def test_batch_operations_are_counted_by_reason() -> None:
     metrics.ROWS.add(0, "set_priority", "skipped", "claimed")
     labels = {"op_kind": "set_priority", "outcome": "skipped", "reason": "claimed"}
     assert value("awa_batch_rows_total", **labels) >= 7
+
+
+def test_creation_times_of_added_metrics_are_not_summed_across_processes() -> None:
+    counter = prometheus_client.Counter("shop_orders", "Orders.", registry=registry)
+    try:
+        (family,) = [family for family in read_metrics() if family.name == "shop_orders"]
+    finally:
+        registry.unregister(counter)
+    assert [name for name, _, _ in family.samples] == ["shop_orders_total"]

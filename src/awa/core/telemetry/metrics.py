@@ -57,7 +57,11 @@ def read_metrics(*, of_database: bool = False) -> list[Family]:
             metric.documentation,
             metric.type,
             _across.get(metric.name, "sum"),
-            [(sample.name, sample.labels, sample.value) for sample in metric.samples],
+            [
+                (sample.name, sample.labels, sample.value)
+                for sample in metric.samples
+                if not sample.name.endswith("_created")  # such times can't be added up
+            ],
         )
         for metric in registry.collect()
         if (_across.get(metric.name) == "database") is of_database
