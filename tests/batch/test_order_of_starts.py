@@ -61,6 +61,30 @@ async def test_stop_waits_for_a_change_of_its_selection(conn, runner, case, stat
     assert await jobs_by(conn, "state") == result
 
 
+@STATES
+@pytest.mark.parametrize("hold_jobs", [None, True, False])
+@pytest.mark.parametrize("stop", [("cancel", {}), ("dedupe", {"per": "kind"})])
+async def test_stop_leaves_the_jobs_that_an_earlier_edit_repairs(
+    conn, runner, stop, hold_jobs, state
+):
+    await add_jobs(conn, 3, args={"v": "bad"})
+    earlier = await stalled(conn, runner, *EDIT, state=state)
+    unrepaired = {"args_contains": {"v": "bad"}, "state": "available"}
+    later = await submit(conn, stop[0], unrepaired, stop[1], hold_jobs=hold_jobs)
+    assert await awaited_by(conn, runner, later) == str(earlier["id"])
+    await finish(conn, runner, earlier)
+    assert await jobs_by(conn, "state") == {"available": 3}
+
+
+async def test_dedupe_compares_the_arguments_after_an_earlier_edit(conn, runner):
+    for version in range(3):
+        await add_jobs(conn, 1, args={"v": version})
+    await submit(conn, *EDIT)
+    await submit(conn, "dedupe", WORK, {"per": "args"})
+    await run_to_end(runner)
+    assert await jobs_by(conn, "state") == {"available": 1, "cancelled": 2}
+
+
 @pytest.mark.parametrize(("stop", "result"), [("cancel", "cancelled"), ("discard", "available")])
 async def test_stop_waits_for_a_retry(conn, runner, stop, result):
     await add_jobs(conn, 3)

@@ -155,7 +155,7 @@ class Order:
         """Make an operation wait if its next chunk would take a job from one that has gone first.
 
         The other operation may not have had a step yet, in which it would record that. It can't go
-        first before it is approved.
+        first before it is approved, or while it may have to wait for this one to select its jobs.
         """
         own, others = await self._with_footprints(conn, operation, newer)
         chunk = run.statement("running/next_jobs")
@@ -163,7 +163,8 @@ class Order:
             if other["is_requested"] or not own.can_take_from(footprint):
                 continue
             goes_first = other["has_overtaken"] or other["priority"] < operation.priority
-            if not goes_first and footprint.overtakes(own):
+            may_wait = not footprint.is_confirmed and own.can_feed(footprint)
+            if not (goes_first or may_wait) and footprint.overtakes(own):
                 named = await _named_operations(conn, UUID(other["id"]))
                 goes_first = str(operation.id) not in named
             if not goes_first:
