@@ -16,7 +16,18 @@ from awa.batch.running.runner import Runner
 from awa.batch.submitting.submit import submit
 from awa.core.db.pool import Pool
 from awa.monitoring.diagnosing.diagnosis import examine
-from tests.batch.kit import Conn, add_jobs, check_sums, new_runner, run_to_end, value
+from tests.batch.kit import (
+    WORK,
+    Conn,
+    Row,
+    add_jobs,
+    check_sums,
+    jobs_by,
+    new_runner,
+    run_to_end,
+    value,
+)
+from tests.batch.ordering import delayed, set_wait
 from tests.batch.trials import OLD, actions, advance, notices, sampled, work
 from tests.fixtures.engine import World
 
@@ -133,3 +144,36 @@ async def test_python_and_sql_accept_and_refuse_the_same_trials(conn: Conn) -> N
             )
     call = """SELECT awa.submit_batch_operation('retry', '{"queue": "a"}', '{}', trial => '{}')"""
     assert (await read.get(conn, await value(conn, call)))["trial"]["jobs"] == 50
+
+
+async def until_others_wait(conn: Conn, runner: Runner, operation: Row) -> None:
+    """Run all other operations as far as they get, and then count the sample again."""
+    await delayed(conn, runner, operation, "running")
+    await run_to_end(runner)
+    await set_wait(conn, operation, None)
+    await advance(conn, runner, operation)
+
+
+@pytest.mark.parametrize("hold_jobs", [None, True])
+async def test_sample_runs_although_later_operations_wait_with_their_default_holds(
+    conn: Conn, runner: Runner, world: World, hold_jobs: bool | None
+) -> None:
+    await add_jobs(conn, 20)
+    edit = await submit(conn, "edit_args", WORK, {"set": {"v": 1}}, trial={"jobs": 3})
+    for queue in ("slow", "slower"):
+        await submit(conn, "move_queue", WORK, {"queue": queue}, hold_jobs=hold_jobs)
+    edit = await advance(conn, runner, edit)
+    await until_others_wait(conn, runner, edit)
+    assert await world.claim_ids() == ([] if hold_jobs else sorted(edit["trial"]["sample"]))
+
+
+async def test_sample_runs_although_a_later_operation_has_parked_it(
+    conn: Conn, runner: Runner, world: World
+) -> None:
+    operation = await sampled(conn, runner, 20, trial={"jobs": 3})
+    await submit(conn, "move_queue", {"queue": "new"}, {"queue": "newer"})
+    assert await world.claim(3, "new") == []
+    await until_others_wait(conn, runner, operation)
+    await work(conn, succeed=3)
+    await run_to_end(runner)
+    assert await jobs_by(conn, "queue") == {"new": 3, "newer": 17}

@@ -119,7 +119,11 @@ async def _count_sample(
 ) -> BatchOperation:
     jobs = await _results(conn, operation, operation.trial["sample"])
     counts = Counter(job["result"] for job in jobs)
-    why = await _why_waiting(conn, [job for job in jobs if job["result"] == "waiting"])
+    waiting = [job for job in jobs if job["result"] == "waiting"]
+    if waiting:  # or an operation that waits for the verdict would keep it from ever coming
+        params = {"id": operation.id, "ids": [job["id"] for job in waiting]}
+        await run.rows(conn, "running/free_sample", params)
+    why = await _why_waiting(conn, waiting)
     changes: TrialProgress = {"why": why, "errors": _errors(jobs)}
     for result in trial.RESULTS:
         changes[result] = counts[result]
