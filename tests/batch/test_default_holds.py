@@ -76,6 +76,22 @@ async def test_kind_decides_whether_the_jobs_can_start(conn, world, way, kind):
     assert await can_start(world) == (other if kind in HOLDING else selected + other)
 
 
+@WAYS
+@pytest.mark.parametrize("where", [WORK, WORK | {"ties_none": ["later"]}, BY_IDS[1]])
+async def test_dedupe_keeps_the_order_of_jobs_with_an_ordering_key(conn, world, way, where):
+    await add_jobs(conn, 2)
+    ordered = await add_jobs(conn, 2, ordering_key="account")
+    ordered += await add_jobs(conn, 1, kind="reset", ordering_key="account")
+    await way(conn, "dedupe", where, {"per": "kind"})
+    assert [job_id for job_id in await can_start(world) if job_id in ordered] == ordered
+
+
+async def test_requested_hold_of_a_dedupe_covers_jobs_with_an_ordering_key(conn, world):
+    await add_jobs(conn, 2, ordering_key="account")
+    await submit(conn, "dedupe", WORK, {"per": "kind"}, hold_jobs=True)
+    assert await can_start(world) == []
+
+
 @pytest.mark.parametrize("options", [{"hold_jobs": False}, {"max_jobs": 2}])
 async def test_options_turn_the_hold_off(conn, world, options):
     ids = await add_jobs(conn, 3)

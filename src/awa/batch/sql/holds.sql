@@ -60,6 +60,19 @@ BEGIN
                    AND NOT filter ?| '{failed_at_gte,failed_at_lt}'));
 END $$;
 
+-- Returns a filter for the hold of an operation. By default, a dedupe leaves out the jobs with an
+-- ordering key, because a hold would change the order of those that it keeps.
+CREATE OR REPLACE FUNCTION awa.hold_filter(p_operation awa.batch_operations, p_filter jsonb)
+RETURNS jsonb
+LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    IF p_operation.op_kind = 'dedupe' AND p_operation.hold_is_default THEN
+        RETURN p_filter || jsonb_build_object(
+            'ties_none', coalesce(p_filter -> 'ties_none', '[]') || '"ordered"');
+    END IF;
+    RETURN p_filter;
+END $$;
+
 -- Stores a hold with the filter of an operation. Returns false if claims can't evaluate that.
 CREATE OR REPLACE FUNCTION awa.hold_by_filter(p_operation awa.batch_operations) RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
@@ -70,7 +83,8 @@ BEGIN
     INSERT INTO awa.rules (id, action, spec, filter, reason, created_by, begins_at, guards_up_to,
                            job_ids)
     VALUES (p_operation.id, 'hold', '{}',
-            filter - 'ids' || jsonb_build_object('states', awa.held_states(p_operation)),
+            awa.hold_filter(p_operation, filter - 'ids')
+                || jsonb_build_object('states', awa.held_states(p_operation)),
             p_operation.reason, coalesce(p_operation.submitted_by, session_user),
             awa.hold_begins_at(p_operation), awa.newest_job_id(),
             (SELECT coalesce(range_agg(int8range(listed::bigint, listed::bigint, '[]')), '{}')
@@ -88,7 +102,8 @@ LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     INSERT INTO awa.rules (id, action, spec, filter, reason, created_by, begins_at, guards_up_to,
                            job_ids)
-    VALUES (p_operation.id, 'hold', '{}', awa.only_keys(p_operation.filter, '{queue,queues}'),
+    VALUES (p_operation.id, 'hold', '{}',
+            awa.hold_filter(p_operation, awa.only_keys(p_operation.filter, '{queue,queues}')),
             p_operation.reason, coalesce(p_operation.submitted_by, session_user),
             coalesce(awa.hold_begins_at(p_operation), clock_timestamp()), awa.newest_job_id(), '{}');
 END $$;
