@@ -251,5 +251,6 @@ async def test_leader_counts_each_submission_and_end_once(conn, runner):
     await conn.execute("SELECT awa.submit_batch_operation('cancel', '{}', '{}', true)")
     await service.cancel(conn, (await submit(conn, "cancel", WORK, {}))["id"])
     await operate(conn, runner, "cancel", {}, WORK)
+    await runner.guarded_step(asyncio.Event())  # counts the one that no step has ended
     assert count("submitted") == 3
     assert [count("finalized", state=state) for state in ("completed", "cancelled")] == [2, 1]

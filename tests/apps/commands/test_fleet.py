@@ -111,9 +111,7 @@ def test_operations_can_be_held_while_a_database_is_not_migrated(
     held = bare("--json", "bulk", "freeze")
     assert (held.code, held.document["only_in"]) == (1, ["us"])
     two.value("us", "DELETE FROM awa.schema_migrations RETURNING 1")
-    assert bare("queue", "list").err.count("this program needs version") == 1, (
-        "the same error is shown once"
-    )
+    assert bare("queue", "list").err.count("is empty") == 1, "the same error is shown once"
 
 
 async def test_failed_database_is_only_tried_again_after_a_pause(
