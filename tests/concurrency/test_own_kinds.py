@@ -2,6 +2,7 @@
 
 import pytest
 
+from awa.core.db import run
 from awa.core.engine.working.claim import OwnKinds, claim
 from tests.concurrency.stage import Actor, Stage
 
@@ -49,6 +50,24 @@ async def test_enqueue_that_was_open_during_a_search_arrives_later(stage: Stage)
         _, seen, _ = await worker.fetch(ARRIVALS, None, None)
     _, _, lanes = await worker.fetch(ARRIVALS, seen, None)
     assert len(lanes) == 1
+
+
+@pytest.mark.parametrize("point", ["arrivals.before_snapshot", "arrivals.after_snapshot"])
+async def test_first_job_of_a_queue_arrives_during_a_search(stage: Stage, point: str) -> None:
+    worker, producer = await stage.actors(2)
+
+    async def arrivals(seen: str | None) -> run.Row:
+        params = {"runtime": worker.runtime_id, "kinds": ["own"], "max_kinds": 1, "paused": []}
+        params |= {"named": [], "exceptions": ["x*"], "seen": seen, "settled": 0, "mark": None}
+        return await run.row(worker.conn, "claiming/arrivals", params)
+
+    async with worker.stopped_at(point, arrivals(None)) as search:
+        await producer.enqueue(kind="own", queue="new")
+        await producer.enqueue(kind="own", queue="x-ray")
+    first = search.result()
+    second = await arrivals(first["seen"])
+    (lane,) = await stage.fetch("SELECT lane_id FROM awa.lanes WHERE queue = 'new'")
+    assert {*first["lanes"], *second["lanes"]} == {lane}
 
 
 @pytest.mark.lanes

@@ -34,10 +34,7 @@ WITH excepted AS MATERIALIZED (
     SELECT ARRAY(SELECT deferred.queue FROM deferred WHERE deferred.is_held) AS queues
 )
 SELECT found.last_position, found.mark::text, found.seen::text,
-       ARRAY(SELECT lane.lane_id FROM awa.lanes lane
-              WHERE lane.lane_id = ANY (found.lanes)
-                AND NOT lane.queue LIKE ANY ((TABLE excepted)::text[])
-              ORDER BY lane.lane_id) AS lanes,
+       ARRAY(SELECT unnest(found.lanes) ORDER BY 1) AS lanes,
        pg_postmaster_start_time() AS server_started_at,
        ARRAY(SELECT lane.lane_id FROM awa.lanes lane
               WHERE lane.lane_id = ANY (%(paused)s::int[])
@@ -54,7 +51,7 @@ SELECT found.last_position, found.mark::text, found.seen::text,
        (SELECT sum(o.processed)::bigint FROM awa.batch_operations o
          WHERE o.op_kind = 'set_kind' OR o.spec ->> 'op_kind' = 'set_kind') AS renamed
   FROM held, awa.find_arrivals(%(named)s::text[], %(seen)s::pg_snapshot, %(settled)s::bigint,
-                               %(mark)s::xid8) found
+                               %(mark)s::xid8, (TABLE excepted)) found
 
 
 -- name: search_lanes

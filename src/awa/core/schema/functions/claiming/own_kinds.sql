@@ -146,16 +146,22 @@ LANGUAGE sql VOLATILE
 --   p_seen     the snapshot that the previous call has returned (null: find all lanes with jobs)
 --   p_settled  a position up to which that snapshot shows all jobs
 --   p_mark     a mark that an earlier call has returned, or null
+--   p_excepted LIKE patterns of more queues to leave out. The caller can't apply them, because its
+--              snapshot may lack a lane whose jobs `seen` shows.
 -- returns:
 --   mark       null until all transactions up to p_mark have ended. Then the last position of that
 --              earlier call is settled, and this is the mark for the last position of this call.
 CREATE OR REPLACE FUNCTION awa.find_arrivals(
     p_named text[], p_seen pg_snapshot, p_settled bigint, p_mark xid8,
+    p_excepted text[] DEFAULT '{}',
     OUT last_position bigint, OUT mark xid8, OUT seen pg_snapshot, OUT lanes int[])
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-    last_position := coalesce(pg_sequence_last_value('awa.job_positions'), 0);
+    PERFORM awa.pause_point('arrivals.before_snapshot');
     seen := pg_current_snapshot();
+    PERFORM awa.pause_point('arrivals.after_snapshot');
+    -- In this order, the snapshot shows no job beyond last_position.
+    last_position := coalesce(pg_sequence_last_value('awa.job_positions'), 0);
     IF last_position = p_settled THEN
         lanes := '{}';
         RETURN;
@@ -165,7 +171,8 @@ BEGIN
     IF p_mark IS NULL OR p_mark < pg_snapshot_xmin(seen) THEN
         mark := pg_current_xact_id();
     END IF;
-    lanes := ARRAY(SELECT lane.lane_id FROM awa.lanes lane WHERE lane.queue <> ALL (p_named));
+    lanes := ARRAY(SELECT lane.lane_id FROM awa.lanes lane
+                    WHERE lane.queue <> ALL (p_named) AND NOT lane.queue LIKE ANY (p_excepted));
     IF p_seen IS NULL THEN
         lanes := ARRAY(SELECT awa.used_lanes(lanes));
     ELSE
