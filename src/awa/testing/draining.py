@@ -159,7 +159,8 @@ async def _next(
     """Do the leader's work, and claim a job from the first queue that has one."""
     params = {"now": clock.now, "undo_s": undo_s_of(client.settings)}
     async with client.connection() as conn:
-        ((has_operations, has_work),) = await run.tuples(conn, "testing/pending_work", params)
+        (pending,) = await run.frequent_tuples(conn, "testing/pending_work", params)
+    has_operations, has_work = pending
     if has_operations:
         await finish_operations(client, clock)
         has_work = True

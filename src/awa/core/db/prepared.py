@@ -23,6 +23,7 @@ FREQUENT: Final = (
     "awa.confirm_claim",
     "awa.complete",
     "awa.finish",
+    "engine/get_job",
     "awa.heartbeat",
     "working/heartbeat_unless_locked",
     "engine/mark_idle",
