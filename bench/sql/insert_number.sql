@@ -1,0 +1,2 @@
+-- One row, and outside a transaction one commit.
+insert into numbers values (%s)

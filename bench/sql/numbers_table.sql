@@ -1,0 +1,2 @@
+-- A table for the commits that `testing` compares with.
+create table numbers (n int)
