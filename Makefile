@@ -1,4 +1,4 @@
-# Each target creates the virtual environment if necessary. It needs Python 3.11 or newer, and make.
+# Each target creates the virtual environment if necessary. It needs Python 3.14 or newer, and make.
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
@@ -22,7 +22,6 @@ INSTALL := $(BIN)/python -m pip install --quiet --no-warn-script-location --no-c
 # The number of test processes, each with its own server. WORKERS=0 runs the tests in one process.
 WORKERS ?= auto
 PYTEST := $(REPEAT) $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal
-WITH_NEWEST_PYTHON = python=$$(.ci/newest-python); $(MAKE) PYTHON="$$python" VENV=".cache/venv-$$("$$python" -V | tr -dc 0-9.)"
 # With `required`, `make sql-check` fails if the extension is missing.
 PLPGSQL_CHECK ?= optional
 PG15_BIN ?= /usr/lib/postgresql/15/bin
@@ -59,7 +58,7 @@ endif
 endif
 
 $(BIN)/pip:
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "awa needs Python 3.11 or newer; name one: make PYTHON=python3.12 $(MAKECMDGOALS)" >&2; exit 1; }
+	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 14))' || { echo "awa needs Python 3.14 or newer; name one: make PYTHON=python3.14 $(MAKECMDGOALS)" >&2; exit 1; }
 	@$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || { echo "no venv module; on Debian: apt-get install python3-venv" >&2; exit 1; }
 	$(PYTHON) -m venv $(VENV_OPTIONS) $(VENV)
 	@# Older versions take twice as long to install the rest.
@@ -216,12 +215,11 @@ canonical-rest: $(STAMP) ## Run the other tests of SQL on the canonical storage
 
 .PHONY: selection
 selection: $(STAMP) ## Measure the tests, and choose those of `make test` again; takes about half an hour
-	@# A few tests compare texts that depend on the version of Python, so failures don't stop this.
-	-@$(WITH_NEWEST_PYTHON) recording
+	@$(MAKE) VENV=.cache/venv-recording recording
 	$(BIN)/python -m tests.selection.choose
 
 .PHONY: recording
-recording: $(STAMP) ## The first step of `make selection`; needs Python 3.12
+recording: $(STAMP) ## The first step of `make selection`
 	site=$$($(BIN)/python -c 'import site; print(site.getsitepackages()[0])'); \
 	ln -sf "$(CURDIR)/tests/selection/tracing.py" "$$site/awa_tracing.py"; echo 'import awa_tracing' > "$$site/awa_tracing.pth"
 	$(PYTEST) -p tests.selection.recording -m "not long and not soak" $(ARGS)

@@ -74,7 +74,7 @@ def _check_before_publishing(options: argparse.Namespace) -> None:
         if row in options.rows and not lz4_binaries():
             raise BenchError(f"publishing the row {row} needs {LZ4_PG_BIN}")
     if {LZ4_ROW, "drain"}.intersection(options.rows) and not node_systems():
-        raise BenchError("publishing a drain needs Node.js 22.18 or newer, for Graphile Worker")
+        raise BenchError("publishing a drain needs Node.js 26 or newer, for Graphile Worker")
 
 
 def _run(options: argparse.Namespace, console: Console) -> int:

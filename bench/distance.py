@@ -42,7 +42,7 @@ async def _serve(
                 _delay(reader, requests, round_trip_s / 2),
                 _delay(answers, writer, round_trip_s / 2),
             )
-        except (asyncio.CancelledError, ConnectionResetError):  # the measurement has ended
+        except asyncio.CancelledError, ConnectionResetError:  # the measurement has ended
             return
         finally:
             requests.close()

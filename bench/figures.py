@@ -2,9 +2,6 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from statistics import median
-from typing import TypeVar
-
-T = TypeVar("T")
 
 __all__ = ["in_turns", "median", "percentile", "rate"]
 
@@ -20,7 +17,7 @@ def rate(count: int, seconds: float) -> float:
     return count / max(seconds, 1e-9)
 
 
-def in_turns(rounds: int, measurements: Mapping[str, Callable[[], T]]) -> dict[str, list[T]]:
+def in_turns[T](rounds: int, measurements: Mapping[str, Callable[[], T]]) -> dict[str, list[T]]:
     """Run all measurements alternately, `rounds` times, so that other programs affect them
     equally.
     """

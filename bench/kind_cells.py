@@ -81,7 +81,7 @@ class Cell:
         return [name, f"undo of {name}"] if (self.kind, self.state) in UNDONE else [name]
 
     @property
-    def steps(self) -> list["Cell"]:
+    def steps(self) -> list[Cell]:
         """Return the operations that `names` describes."""
         return [self, Cell(UNDO, self.state)][: len(self.names)]
 

@@ -23,7 +23,7 @@ class Limit:
             return f"{SIGNS[self.direction]} {self.bound:g} × {self.of}"  # noqa: RUF001
         return f"{SIGNS[self.direction]} {self.bound:,g} {self.unit}".rstrip()
 
-    def is_met(self, figure: "Figure") -> bool:
+    def is_met(self, figure: Figure) -> bool:
         """Return whether the value meets this limit. A ratio without a reference doesn't."""
         seen = figure.value if self.of is None else figure.ratio
         if seen is None:
@@ -81,7 +81,7 @@ class Figure:
         return cls(median(samples), unit, reference, note, samples, references)
 
     @classmethod
-    def of_rounds(cls, rounds: Sequence["Figure"]) -> Self:
+    def of_rounds(cls, rounds: Sequence[Figure]) -> Self:
         """Return the medians of figures that are each from one round."""
         references = [one.reference for one in rounds if one.reference is not None]
         return cls.of([one.value for one in rounds], rounds[-1].unit, references, rounds[-1].note)

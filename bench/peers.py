@@ -1,7 +1,7 @@
 """The compared job queues: their Python environments, and how to start their programs.
 
 Other queues are installed in fixed versions into environments in `bench/.envs`. The product doesn't
-depend on them. Graphile Worker is left out unless `node` is Node.js 22.18 or newer.
+depend on them. Graphile Worker is left out unless `node` is Node.js 26 or newer.
 """
 
 import compileall
@@ -28,7 +28,7 @@ INSTALL_TIMEOUT_S = 600
 RUN_TIMEOUT_S = 900
 STOP_TIMEOUT_S = 10
 NODE = "node"
-NODE_MIN_VERSION = (22, 18)
+NODE_MIN_VERSION = (26, 0)
 TRAFFIC_RUNNER = "traffic_runner"  # one program for all systems
 SEQUENTIAL_RUNNER = "sequential_runner"
 STAND_INS = "BENCH_STAND_INS"
@@ -73,7 +73,7 @@ class System:
         _install(self)
         return [NODE, str(HERE / "runners" / f"{self.runner}.mjs")]
 
-    def or_stand_in(self) -> "System":
+    def or_stand_in(self) -> System:
         """Return Awa's program under the name of this system, for tests without the other
         packages. Awa's own programs need none, and stay as they are.
         """
@@ -87,7 +87,7 @@ AWA = System("awa", "awa_runner")
 AWA_CANONICAL = System("awa canonical", "awa_canonical_runner")
 PGQUEUER = System("PgQueuer", "pgqueuer_runner", ("pgqueuer[asyncpg]==1.6.0", "uvloop==0.23.0"))
 AWA_PG = System("awa-pg", "awa_pg_runner", ("awa-pg==0.6.9",))
-OBAN = System("Oban", "oban_runner", ("oban==0.7.0",), "python3.12")
+OBAN = System("Oban", "oban_runner", ("oban==0.7.0",))
 GRAPHILE = System("Graphile Worker", "graphile_runner", ("graphile-worker@0.18.0",), NODE)
 PROCRASTINATE = System("procrastinate", "procrastinate_runner", ("procrastinate==3.10.0",))
 

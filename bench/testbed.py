@@ -111,7 +111,7 @@ class Testbed:
         self,
         system: System,
         name: str = "bench",
-        fill: Callable[["Testbed", str], None] | None = None,
+        fill: Callable[[Testbed, str], None] | None = None,
     ) -> Iterator[str]:
         """Yield the URL of a new database with the system's schema, and drop it afterwards.
 
@@ -139,7 +139,7 @@ class Testbed:
         return str(self._server.binaries.program(name))
 
     @contextmanager
-    def with_defaults(self) -> Iterator["Testbed"]:
+    def with_defaults(self) -> Iterator[Testbed]:
         """Yield a testbed whose server has PostgreSQL's default settings."""
         if self.quick:
             yield self
@@ -148,7 +148,7 @@ class Testbed:
             yield Testbed(server, quick=False, rounds=self.rounds, log=self.log)
 
     @contextmanager
-    def with_lz4(self, *, defaults: bool = False) -> Iterator["Testbed | None"]:
+    def with_lz4(self, *, defaults: bool = False) -> Iterator[Testbed | None]:
         """Yield a testbed whose server has lz4. Without one, only a quick run gets a testbed.
 
         With `defaults`, the server has PostgreSQL's default settings.

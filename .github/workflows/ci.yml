@@ -23,7 +23,7 @@ jobs:
       IS_FULL: ${{ github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
     container:
       # .ci/run installs the packages of this Debian release, such as PostgreSQL 15.
-      image: python:3.11-bookworm
+      image: python:3.14-bookworm
       # Tests kill processes, whose children need an init. Chromium needs shared memory.
       options: --init --shm-size=1g
     steps:
@@ -53,5 +53,5 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - run: make demo test

@@ -17,7 +17,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TypeVar
 from uuid import UUID
 
 import awa
@@ -29,7 +28,6 @@ from bench.runners.flood_mail import NEWSLETTER, QUEUE, RESET, RESETS, TENANTS, 
 from bench.statements import statement
 from bench.testbed import Testbed
 
-T = TypeVar("T")
 Values = dict[str, float]
 
 FLOOD_JOBS = 100_000
@@ -346,7 +344,7 @@ def _let_run(records: str, jobs: int) -> int:
     return len(starts_of(records, NEWSLETTER)) - before
 
 
-def _wait_for(what: str, read: Callable[[], T]) -> T:
+def _wait_for[T](what: str, read: Callable[[], T]) -> T:
     """Return the first true result of `read`."""
     deadline = time.monotonic() + TIMEOUT_S
     while not (result := read()):

@@ -1,5 +1,5 @@
 # One image for the migration, the workers and the console. Only the first stage has git.
-FROM python:3.13-bookworm AS build
+FROM python:3.14-bookworm AS build
 ARG AWA_REPOSITORY
 ARG AWA_COMMIT
 WORKDIR /srv/shop
@@ -9,7 +9,7 @@ COPY . ./
 # COPY keeps the modes of your files, but the programs run as another user.
 RUN chmod -R a+rX .
 
-FROM python:3.13-slim-bookworm
+FROM python:3.14-slim-bookworm
 COPY --from=build /srv/shop /srv/shop
 WORKDIR /srv/shop
 ENV PATH=/srv/shop/.venv/bin:/usr/local/bin:/usr/bin:/bin

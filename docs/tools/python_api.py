@@ -75,7 +75,7 @@ def public_objects() -> dict[str, Any]:
         if inspect.isclass(kind) and not issubclass(kind, DESCRIBED_ELSEWHERE)
         for name, method in inspect.getmembers(kind, inspect.isroutine)
         if not name.startswith("_") and name not in INTERNAL_MEMBERS
-        if not isinstance(method, cached_property)  # a routine in newer versions of Python
+        if not isinstance(method, cached_property)  # it counts as a routine
     }
     methods |= {"awa.step": awa.step.__call__, "awa.step.options": awa.step.options}
     methods |= {f"awa.AsyncClient.bulk.{name}": getattr(Bulk, name) for name in _members(Bulk)}

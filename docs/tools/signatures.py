@@ -3,6 +3,7 @@
 import enum
 import inspect
 import re
+from annotationlib import Format
 from typing import Any
 
 from awa.core.outcome import Decision
@@ -22,7 +23,7 @@ def signature_of(name: str, thing: Any) -> str | None:
     function = inspect.unwrap(thing.__init__ if is_class else thing)
     if not getattr(function, "__module__", "").startswith("awa."):
         return None
-    signature = inspect.signature(function)
+    signature = inspect.signature(function, annotation_format=Format.STRING)
     if is_class:
         start, end = f"class {name}(", ")"
     else:

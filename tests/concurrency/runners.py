@@ -90,7 +90,7 @@ class Leader:
             raise
         self.last = await asyncio.gather(step, return_exceptions=True)
 
-    async def _until(self, query: str, params: tuple[str, ...], step: "asyncio.Task[bool]") -> int:
+    async def _until(self, query: str, params: tuple[str, ...], step: asyncio.Task[bool]) -> int:
         until_s = monotonic() + STOP_LIMIT_S
         while True:
             (pid,) = await self._stage.fetch(query, *params)

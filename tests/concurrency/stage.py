@@ -107,13 +107,13 @@ class Stage:
         self._exits.push_async_callback(conn.close)
         return conn
 
-    async def actor(self) -> "Actor":
+    async def actor(self) -> Actor:
         """Open a session with a registered runtime."""
         actor = await Actor.on(await self.connect())
         actor.stage = self
         return actor
 
-    async def actors(self, count: int) -> list["Actor"]:
+    async def actors(self, count: int) -> list[Actor]:
         """Open several sessions with runtimes."""
         return [await self.actor() for _ in range(count)]
 
@@ -170,9 +170,7 @@ class Stage:
         """Let the sessions that stopped at this pause point continue."""
         await self._director.execute(FREE_POINT, [place])
 
-    async def until_stopped(
-        self, actor: "Actor", action: asyncio.Task[T], place: str | None
-    ) -> None:
+    async def until_stopped(self, actor: Actor, action: asyncio.Task[T], place: str | None) -> None:
         """Wait until the session has reached the pause point.
 
         If `place` is None, wait until it waits for a lock.

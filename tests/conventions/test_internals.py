@@ -38,7 +38,7 @@ CHECKED = {
     "core/interpreter/frames.py": "_asyncio_future_blocking _callbacks get_referents",
     "core/interpreter/process.py": "_clear _fmt _run_exitfuncs",
     "core/interpreter/reachable.py": "get_referents",
-    "core/interpreter/tasks.py": "_must_cancel getrefcount",
+    "core/interpreter/tasks.py": "getrefcount",
     "monitoring/notifying/receivers.py": "_slot",
 }
 # These wrap a documented method, because the library has no hook for that moment.

@@ -55,7 +55,6 @@ def build(target, source, folder):
 def unpacked(tmp_path_factory):
     folder = tmp_path_factory.mktemp("unpacked")
     with tarfile.open(build("sdist", ROOT, tmp_path_factory.mktemp("sdist"))) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         archive.extractall(folder)
     (source,) = folder.iterdir()
     return source

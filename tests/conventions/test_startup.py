@@ -23,7 +23,7 @@ EXPORTING = [path for path in sorted(SOURCE.rglob("*.py")) if "lazy.exports(" in
 MAKERS = ("lazy.module", "lazy.name", "lazy.hint")
 LARGE = ("psycopg", "pydantic", "prometheus_client", "opentelemetry", "fastapi")
 LATER = (*LARGE, "typer", "rich", "awa.apps.worker", "awa.batch.kinds", "awa.core.engine")
-TASKS_MAX_MODULES = 99
+TASKS_MAX_MODULES = 100
 HELP_MAX_MODULES = 20
 
 DEFINE_TASKS = """

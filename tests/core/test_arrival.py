@@ -151,7 +151,7 @@ def test_enqueueing_refuses_exactly_the_values_that_would_change(way, monkeypatc
                 has_changed = described(way(hint, value)) != described(value)
             except pydantic.ValidationError:  # the worker can't read it
                 has_changed = True
-            except (awa.ValidationError, ValueError):
+            except awa.ValidationError, ValueError:
                 continue
         if has_changed:
             with pytest.raises(awa.ValidationError, match="argument given"):

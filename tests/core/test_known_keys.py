@@ -2,13 +2,12 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import InitVar, dataclass
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, TypedDict
 
 import pydantic
 import pytest
 from pydantic import AliasChoices, AliasPath, BaseModel, Field
 from pydantic.alias_generators import to_camel
-from typing_extensions import TypedDict
 
 from awa.core.arguments.payload import known_keys_of
 
@@ -53,7 +52,7 @@ class Reshaped(Plain):
 
 
 class Tree(Plain):
-    children: list["Tree"] = []
+    children: list[Tree] = []
 
 
 class Cat(Plain):

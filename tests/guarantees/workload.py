@@ -259,6 +259,6 @@ def succeeds(call, *args):
     """Return False if a call fails because of the fault. It has then confirmed nothing."""
     try:
         call(*args)
-    except (awa.DatabaseError, OperationalError):
+    except awa.DatabaseError, OperationalError:
         return False
     return True

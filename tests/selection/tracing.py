@@ -1,4 +1,4 @@
-"""Record the lines that run in Awa's functions and compiled templates. Needs Python 3.12.
+"""Record the lines that run in Awa's functions and compiled templates.
 
 `make selection` installs this file so that Python imports it when it starts. A program appends each
 line to the file `TEST_LINES` when it first reaches it, because a test may kill the program.

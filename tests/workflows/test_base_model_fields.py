@@ -2,12 +2,11 @@
 
 import re
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypedDict
 from uuid import UUID, uuid4
 
 import pytest
 from pydantic import BaseModel, Field
-from typing_extensions import TypedDict
 
 from awa.testing import drain
 from awa.workflows.running.continuation import ResultClasses

@@ -1,7 +1,6 @@
 """Races, deadlines and compensations follow the times at which things happened."""
 
 import asyncio
-import sys
 from datetime import timedelta
 
 import pytest
@@ -116,19 +115,6 @@ async def test_asyncio_timeout_limits_the_wait_for_another_branch(shop, is_in_ti
     await drain(shop.client, now=later(minutes=1 if is_in_time else 11))
     await shop.client.signal(job, "approved")
     assert await shop.result(job) is is_in_time
-
-
-@pytest.mark.skipif(sys.version_info >= (3, 12), reason="wait_for uses asyncio.timeout")
-async def test_wait_for_that_would_hold_up_the_awaited_branch_is_refused(offline):
-    @offline.workflow
-    async def approval():
-        async def decide():
-            await asyncio.wait_for(asyncio.Event().wait(), 600)
-
-        await awa.gather(decide(), awa.receive("approved"))
-
-    with pytest.raises(awa.WorkflowError, match="wait_for"):
-        await run_job(offline, approval.draft())
 
 
 async def test_timers_of_a_test_end_in_the_order_of_real_time(offline):

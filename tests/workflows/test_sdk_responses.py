@@ -1,6 +1,6 @@
 """Models like the responses of API clients are refused with advice that works."""
 
-from typing import Generic, Literal, TypeVar
+from typing import Literal, TypeVar
 
 import pytest
 from pydantic import BaseModel
@@ -24,7 +24,7 @@ class StreamedReply(Reply):
     pass
 
 
-class Parsed(BaseModel, Generic[T]):
+class Parsed[T](BaseModel):
     parsed: T | None = None
 
 

@@ -270,7 +270,7 @@ class InvoiceLine(TypedDict):
 
 class Invoice(TypedDict, total=False):
     lines: Required[list[InvoiceLine]]
-    replaces: "Invoice | None"
+    replaces: Invoice | None
 
 
 @pytest.mark.parametrize("source", ["step", "child", "signal"])

@@ -1,7 +1,5 @@
 """Run the roles of a client in one process: worker, maintenance or both."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace

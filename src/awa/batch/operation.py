@@ -1,7 +1,5 @@
 """Batch operations: their states, options, and the row that the runner works with."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from datetime import UTC, datetime

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import asdict, replace
 from datetime import datetime
 from functools import partial
-from typing import Annotated, Any, Concatenate, Final, ParamSpec, Unpack, cast
+from typing import Annotated, Any, Concatenate, Final, Unpack, cast
 from uuid import UUID
 
 from pydantic import Field
@@ -51,8 +51,6 @@ from awa.core.units import formatting
 from awa.toolkit import merge
 from awa.toolkit.fleet import Target, each
 
-P = ParamSpec("P")
-
 _MAY_RUN: Final = (None, "not_needed", "approved")
 _BY_JOB_AND_DATABASE: Final = Cursor[tuple[int, str]](
     tuple[Annotated[int, Field(ge=1, le=JOB_ID_MAX)], str]
@@ -67,7 +65,7 @@ _COPIED: Final = (
 )
 
 
-def _for_each_part(
+def _for_each_part[**P](
     action: Callable[Concatenate[Connection, UUID, P], Awaitable[Operation]],
 ) -> Callable[Concatenate[Target, UUID | str, P], Awaitable[Operation]]:
     """Return a service that applies an action to each part. It raises Conflict if all refuse."""
@@ -100,7 +98,9 @@ def _for_each_part(
     return by_short_id(call)
 
 
-def _with_release(stop: Callable[P, Awaitable[Operation]]) -> Callable[P, Awaitable[Operation]]:
+def _with_release[**P](
+    stop: Callable[P, Awaitable[Operation]],
+) -> Callable[P, Awaitable[Operation]]:
     """Return a service that ends an operation, and warns about the jobs that this releases."""
 
     async def call(*args: P.args, **options: P.kwargs) -> Operation:

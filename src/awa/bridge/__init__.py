@@ -9,10 +9,8 @@ The job is committed or rolled back together with the program's rows. Without an
 SQLAlchemy and Django.
 """
 
-from __future__ import annotations
-
 from collections.abc import Coroutine, Sequence
-from typing import Any, TypeVar, Unpack, cast
+from typing import Any, Unpack, cast
 
 from awa.bridge.facade import Facade
 from awa.bridge.recognise import bridged
@@ -27,11 +25,8 @@ from awa.core.tasks.task import Tasks
 
 __all__ = ["insert_job", "insert_job_sync", "insert_many_jobs", "insert_many_jobs_sync"]
 
-A = TypeVar("A")
-T = TypeVar("T")
 
-
-async def insert_job(
+async def insert_job[A](
     connection: Any, args: A, *, tasks: Tasks | None = None, **options: Unpack[JobOptions]
 ) -> Job[A]:
     """Insert a job in the transaction of your own async connection.
@@ -66,7 +61,7 @@ async def insert_job(
     return await _insert(_target(connection, blocking=False), args, check_options(options), tasks)
 
 
-def insert_job_sync(
+def insert_job_sync[A](
     connection: Any, args: A, *, tasks: Tasks | None = None, **options: Unpack[JobOptions]
 ) -> Job[A]:
     """Insert a job in the transaction of your own synchronous connection.
@@ -155,7 +150,7 @@ def insert_many_jobs_sync(
     return at_once(_insert_set(_target(connection, blocking=True), jobs, options, tasks))
 
 
-def at_once(work: Coroutine[Any, Any, T]) -> T:
+def at_once[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine that never waits, and return its result."""
     try:
         work.send(None)

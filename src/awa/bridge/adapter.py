@@ -1,19 +1,17 @@
 """The interface between Awa's statements and a database library."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 import psycopg
 from psycopg import errors, sql
 
 from awa.bridge.shielding import shielded
 
-Statement: TypeAlias = "str | sql.Composable"
-Params: TypeAlias = "Mapping[str, Any] | None"
+type Statement = str | sql.Composable
+type Params = Mapping[str, Any] | None
 
 
 class Result(NamedTuple):

@@ -3,8 +3,6 @@
 Statements go through SQLAlchemy, so that its transactions, events and logs include them.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import Any, Final, cast
 

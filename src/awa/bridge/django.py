@@ -3,8 +3,6 @@
 Statements go through Django's cursor, so that its wrappers and logs include them.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

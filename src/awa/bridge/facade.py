@@ -1,7 +1,5 @@
 """Give any library's connection the parts of psycopg's async interface that Awa uses on it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Detect which library a connection belongs to, without importing any library."""
 
-from __future__ import annotations
-
 from typing import Any, Final, cast
 
 from awa.bridge import alchemy, django, drivers

@@ -4,8 +4,6 @@ Statements use psycopg's placeholders, `%(name)s` and, for binary values, `%(nam
 packed arrays become text and lists, which the statements cast.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from functools import lru_cache

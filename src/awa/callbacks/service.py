@@ -12,8 +12,6 @@
     not_found  the callback doesn't exist
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Annotated, Any, Final, Literal, NamedTuple, TypeAlias, TypedDict, cast

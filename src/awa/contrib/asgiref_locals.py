@@ -7,8 +7,6 @@ worker's event loop. So this module calls the private function behind it, and wa
 Values from before the job stay hidden, because all threads would share them.
 """
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, nullcontext
 from contextvars import Context, ContextVar, copy_context

@@ -12,8 +12,6 @@ Django has no signal before a query or a transaction begins, so this module wrap
 version lacks `_cursor`, only the threads of handlers are cleaned up.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections.abc import Callable

@@ -9,8 +9,6 @@ It has no setting for that, so this module wraps its private storage, and warns 
 - All other code, such as a view in the same process, uses Django's storage.
 """
 
-from __future__ import annotations
-
 import threading
 from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar

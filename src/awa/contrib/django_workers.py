@@ -1,7 +1,5 @@
 """Prepare Django in a process that runs jobs, whichever client it uses."""
 
-from __future__ import annotations
-
 from awa.contrib.asgiref_locals import pass_locals_to_threads
 from awa.contrib.django_caches import separate_cache_backends
 

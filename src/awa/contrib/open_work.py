@@ -9,12 +9,10 @@ An ordinary cursor can stay open for later jobs, because closing it sends nothin
 in a generator's cleanup could harm them, and `check_late_statement` refuses that.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from functools import wraps
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 from weakref import WeakKeyDictionary, WeakSet
 
 from django.db.transaction import TransactionManagementError, get_connection
@@ -25,14 +23,13 @@ from awa.core.logs import Log
 psycopg = lazy.module("psycopg")
 pq = lazy.module("psycopg.pq")
 
-Owner = TypeVar("Owner")
 
 _abandoned_blocks: Final[WeakSet[Any]] = WeakSet()
 
 log = Log("awa.worker")
 
 
-class OpenWork(Generic[Owner]):
+class OpenWork[Owner]:
     """The open cursors and blocks of one connection, and who has opened each."""
 
     def __init__(self, connection: Any) -> None:
@@ -157,7 +154,7 @@ class OpenWork(Generic[Owner]):
         return str(pq.TransactionStatus(self._driver.info.transaction_status).name)
 
 
-def _take_open(cursors: Any, has_left: Callable[[Owner], bool]) -> list[Any]:
+def _take_open[Owner](cursors: Any, has_left: Callable[[Owner], bool]) -> list[Any]:
     """Remove the cursors whose owners have left, and return those that are still open."""
     left = [cursor for cursor, owner in list(cursors.items()) if has_left(owner)]
     for cursor in left:

@@ -3,8 +3,6 @@
 Names and attributes of the spans follow the semantic conventions for messaging.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Any

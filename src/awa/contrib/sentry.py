@@ -1,7 +1,5 @@
 """Report attempts to Sentry: as transactions in the trace of their request, and their errors."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass

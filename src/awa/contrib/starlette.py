@@ -6,8 +6,6 @@ app = FastAPI(lifespan=lifespan(client, [("email", 50)]))
 async def order(awa: Annotated[AsyncClient, Depends(client_of)]) -> …: …
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Any, TypeAlias

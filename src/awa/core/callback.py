@@ -5,8 +5,6 @@ Anyone who has such a URL can send that response, once, until it expires. So tre
 password.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import time
@@ -212,7 +210,7 @@ def check_callback_id(callback: object, *, field: str = "callback_id") -> UUID:
         return callback
     try:
         return UUID(callback)  # type: ignore[arg-type]
-    except (ValueError, TypeError, AttributeError):
+    except ValueError, TypeError, AttributeError:
         raise invalid_field(field, f"expected the id of a callback, got {callback!r}") from None
 
 

@@ -4,12 +4,9 @@ ValidationError.
 
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from awa.core.errors import ValidationError, invalid_field
-
-T_co = TypeVar("T_co", covariant=True)
-E = TypeVar("E", bound=StrEnum)
 
 QUEUE_NAME_MAX_CHARS: Final = 200
 KIND_MAX_CHARS: Final = 200
@@ -43,10 +40,10 @@ JOB_ID_MAX: Final = 2**63 - 1
 FILTER_IDS_MAX_COUNT: Final = 100_000
 
 
-class Check(Protocol[T_co]):
+class Check[T](Protocol):
     """A check. `field` replaces the usual name of the value in errors."""
 
-    def __call__(self, value: object, /, *, field: str = ...) -> T_co: ...
+    def __call__(self, value: object, /, *, field: str = ...) -> T: ...
 
 
 def _name_check(usual: str, max_chars: int) -> Check[str]:
@@ -128,7 +125,7 @@ def check_whole_number(value: object, field: str, lowest: int, highest: int) -> 
     return value
 
 
-def check_member(value: object, field: str, choices: type[E]) -> E:
+def check_member[E: StrEnum](value: object, field: str, choices: type[E]) -> E:
     """Return the member of an enumeration that has this value."""
     try:
         return choices(value)  # type: ignore[arg-type]

@@ -5,12 +5,10 @@ Some keys of the context say whose work a job is: its *scope*. A job stores the 
 so that the database, and a worker without the hooks, know its scope too.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Mapping, Sequence
 from contextvars import ContextVar
-from typing import Any, Final, TypeAlias, TypeVar, cast, overload
+from typing import Any, Final, TypeAlias, cast, overload
 
 from awa.core.errors import invalid_field, nearest
 
@@ -18,8 +16,6 @@ KEY: Final = "_awa_context"  # in a job's metadata
 SCOPE_KEY: Final = "_awa_scope"  # in a job's metadata: the sorted names of its scope's keys
 
 EnqueueHook: TypeAlias = Callable[[], Mapping[str, Any] | None]
-H = TypeVar("H", bound=EnqueueHook)
-T = TypeVar("T")
 
 hooks: Final[list[EnqueueHook]] = []
 _scopes: Final[dict[int, list[str] | None]] = {}  # by the `id` of each hook
@@ -29,10 +25,10 @@ CURRENT_REPLAY: Final[ContextVar[Any]] = ContextVar("awa_replay", default=None)
 
 
 @overload
-def before_enqueue(hook: H, *, scope: Sequence[str] | None = None) -> H: ...
+def before_enqueue[H: EnqueueHook](hook: H, *, scope: Sequence[str] | None = None) -> H: ...
 @overload
-def before_enqueue(*, scope: Sequence[str] | None = None) -> Callable[[H], H]: ...
-def before_enqueue(
+def before_enqueue[H: EnqueueHook](*, scope: Sequence[str] | None = None) -> Callable[[H], H]: ...
+def before_enqueue[H: EnqueueHook](
     hook: H | None = None, *, scope: Sequence[str] | None = None
 ) -> H | Callable[[H], H]:
     """Register a hook that attaches context, such as a tenant or a request ID, to every new job.
@@ -160,7 +156,7 @@ def current() -> Mapping[str, Any]:
     return context
 
 
-def call_with(context: Mapping[str, Any], function: Callable[..., T], /, *args: Any) -> T:
+def call_with[T](context: Mapping[str, Any], function: Callable[..., T], /, *args: Any) -> T:
     """Call a function whose jobs get this context instead of the hooks' context."""
     token = _fixed.set(context)
     try:
@@ -169,7 +165,7 @@ def call_with(context: Mapping[str, Any], function: Callable[..., T], /, *args: 
         _fixed.reset(token)
 
 
-def call_from_here(function: Callable[..., T], /, *args: Any) -> T:
+def call_from_here[T](function: Callable[..., T], /, *args: Any) -> T:
     """Call a function that enqueues in another thread, where hooks can't see thread-local data."""
     return call_with(current(), function, *args) if hooks else function(*args)
 

@@ -7,8 +7,6 @@ Most methods for handlers only raise here. A handler receives a subclass that im
 as `RunningJob` in `apps/worker/running/job.py`.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from contextvars import ContextVar
@@ -16,10 +14,8 @@ from dataclasses import dataclass, field, fields
 from datetime import UTC, datetime, timedelta
 from itertools import repeat
 from operator import attrgetter
-from typing import Any, Final, Generic, TypeAlias, Unpack
+from typing import Any, Final, TypeAlias, Unpack
 from uuid import UUID
-
-from typing_extensions import TypeVar
 
 from awa.core.callback import RESULT_KEY, TIMEOUT_DEFAULT_S, CallbackToken
 from awa.core.checks import JOB_ID_MAX
@@ -28,8 +24,6 @@ from awa.core.errors import AwaError, Conflict
 from awa.core.options import JobOptions
 from awa.core.states import JobState
 from awa.core.support.objects import create_all
-
-A = TypeVar("A", default=Any)
 
 # Keys of the metadata
 ENQUEUED_BY_KEY: Final = "_awa_enqueued_by"  # the id of the job whose handler enqueued this one
@@ -47,7 +41,7 @@ _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True, slots=True)
-class Job(Generic[A]):
+class Job[A = Any]:
     """A job, as the client returns it or a handler receives it.
 
     A job from the client is a snapshot: call `client.get_job` to see later changes. The methods for
@@ -318,7 +312,7 @@ def idempotency_key_of(job_id: int, created_at: datetime, round_number: int = 0)
     return f"{job_id}-{microseconds + round_number}"
 
 
-class UnreadJob(Job[A]):
+class UnreadJob[A = Any](Job[A]):
     """The holder of a unique key that an insert couldn't read. Its creation time is unknown."""
 
     __slots__ = ()
@@ -438,7 +432,7 @@ def job_from_row(row: Mapping[str, Any]) -> JobRow:
 # 100,000 would take longer than inserting them.
 
 
-class InsertedJob(Job[A]):
+class InsertedJob[A = Any](Job[A]):
     """A new job. Equal to any `Job` with the same values."""
 
     __slots__ = ("_args", "_id", "_like")
@@ -486,5 +480,5 @@ def inserted_jobs(ids: Sequence[int], args: Sequence[Any], like: Job[Any]) -> li
         raise ValueError(f"{len(args)} jobs were inserted, and {len(ids)} ids came back")
     jobs: list[Any] = create_all(map(_new, repeat(InsertedJob, len(ids))))
     for set_slot, values in zip(_SLOT_SETTERS, (ids, args, repeat(like)), strict=True):
-        deque(map(set_slot, jobs, values), maxlen=0)  # runs the loop in C, and keeps nothing
+        deque(map(set_slot, jobs, values, strict=False), maxlen=0)  # a loop in C; keeps nothing
     return jobs

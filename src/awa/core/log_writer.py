@@ -84,5 +84,5 @@ def is_output_full() -> bool:
     streams = [stream for stream in (sys.__stdout__, sys.__stderr__) if stream]
     try:
         return len(select.select((), streams, (), 0)[1]) < len(streams)
-    except (OSError, ValueError):  # a stream is closed, or Windows can't tell
+    except OSError, ValueError:  # a stream is closed, or Windows can't tell
         return False

@@ -4,8 +4,6 @@
 `awa enqueue`, the lines of an NDJSON file and the JSON that SQL functions read are derived from it.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -262,7 +260,7 @@ def _checked(
             checked[name] = option.check(options[name])
         except ValidationError as problem:
             nested = (p.field if "." in p.field else name for p in problem.fields)
-            problems += map(FieldProblem, nested, (p.message for p in problem.fields))
+            problems += map(FieldProblem, nested, (p.message for p in problem.fields), strict=True)
     return checked, problems
 
 

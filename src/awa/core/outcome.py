@@ -14,6 +14,7 @@ from uuid import UUID
 
 from awa.core.errors import invalid_field
 from awa.core.json import bounded
+from awa.core.support.annotations import signature_of
 
 DELAY_MAX_S: Final = 10 * 365 * 24 * 3600.0
 PROGRESS_MESSAGE_MAX_CHARS: Final = 2_000
@@ -188,8 +189,8 @@ def delay_seconds(delay: object, *, field: str = "backoff") -> float:
 
 def _takes_two_arguments(function: Callable[..., object]) -> bool:
     try:
-        inspect.signature(function, follow_wrapped=False).bind(1, None)
-    except (TypeError, ValueError):
+        signature_of(function, follow_wrapped=False).bind(1, None)
+    except TypeError, ValueError:
         return False
     return True
 

@@ -5,7 +5,7 @@ A cursor names the last row of a page, and the next page starts after that row.
 
 import base64
 from collections.abc import Callable, Sequence
-from typing import Annotated, Any, Final, Generic, TypeVar
+from typing import Annotated, Any, Final
 from uuid import UUID
 
 from pydantic import AwareDatetime, Field, TypeAdapter
@@ -13,14 +13,11 @@ from pydantic import AwareDatetime, Field, TypeAdapter
 from awa.core.checks import JOB_ID_MAX, QUEUE_NAME_MAX_CHARS
 from awa.core.errors import invalid_field
 
-K = TypeVar("K")
-R = TypeVar("R")
-
 _JobId = Annotated[int, Field(ge=1, le=JOB_ID_MAX)]
 _Name = Annotated[str, Field(max_length=QUEUE_NAME_MAX_CHARS, pattern=r"^[^\x00]*$")]
 
 
-class Cursor(Generic[K]):
+class Cursor[K]:
     """The cursors of lists that are sorted by a key of this type."""
 
     def __init__(self, key: Any) -> None:
@@ -46,7 +43,7 @@ class Cursor(Generic[K]):
                 f"{cursor[:100]!r} is not a valid cursor; use the next_cursor of the previous page",
             ) from None
 
-    def page(
+    def page[R](
         self, rows: Sequence[R], limit: int, key: Callable[[R], K]
     ) -> tuple[list[R], str | None]:
         """Return the first `limit` rows, and the cursor of the next page if there are more rows."""

@@ -4,8 +4,6 @@ Each setting is one field of `Settings`, with its default and limits. Its variab
 capitals after `AWA_`. An invalid value is an error at startup.
 """
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import Mapping

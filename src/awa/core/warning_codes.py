@@ -7,12 +7,10 @@ methods return plain strings.
 
 from collections.abc import Iterable, Mapping
 from enum import IntEnum, auto
-from typing import Any, NamedTuple, Self, TypeVar, cast
+from typing import Any, NamedTuple, Self, cast
 from uuid import UUID
 
 from awa.core.command import Command
-
-R = TypeVar("R", bound=Mapping[str, Any])
 
 
 class Code(IntEnum):
@@ -137,7 +135,7 @@ def without(warnings: Iterable[str], *codes: Code) -> list[str]:
     return [warning for warning in warnings if code_of(warning) not in codes]
 
 
-def with_plain_warnings(result: R) -> R:
+def with_plain_warnings[R: Mapping[str, Any]](result: R) -> R:
     """Return a result for the user's code, because libraries such as PyYAML refuse subclasses."""
     plain: dict[str, Any] = {}
     if "warnings" in result:

@@ -5,8 +5,6 @@ missed, so nobody backfills them again. It enqueues their jobs in short transact
 enqueues those that are left after an interruption, or that wait for a unique key.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Final
 

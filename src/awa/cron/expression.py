@@ -134,7 +134,7 @@ def is_timezone(name: str) -> bool:
     """Return whether this is the name of an IANA time zone."""
     try:
         zones.load_zone(name)
-    except (ValueError, OSError, LookupError):
+    except ValueError, OSError, LookupError:
         return False
     return True
 

@@ -5,12 +5,10 @@ record was missed. That holds only from `recorded_since` on, so nothing is said 
 See docs/internals/tasks.md#ticks.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from datetime import datetime, timedelta
-from typing import Final, TypedDict, TypeVar
+from typing import Final, TypedDict
 
 from awa.core.checks import check_page
 from awa.core.db import run
@@ -25,8 +23,6 @@ from awa.cron.ticks import INSTANT, Bounds, last_ticks
 from awa.cron.times import past_time
 from awa.toolkit import merge
 from awa.toolkit.fleet import takes_target
-
-T = TypeVar("T")
 
 SHOWN_TICKS: Final = 10
 # Missed ticks are counted among this many of the last ones.
@@ -134,7 +130,7 @@ async def recorded(
     return dict(await run.tuples(conn, "cron/recorded_ticks", params))
 
 
-async def off_loop(compute: Callable[[], T]) -> T:
+async def off_loop[T](compute: Callable[[], T]) -> T:
     """Compute many ticks in a thread. Django's calls have no event loop, and can't wait for one."""
     if running_loop() is None:
         return compute()

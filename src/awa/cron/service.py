@@ -4,8 +4,6 @@ There may be more than one leader for a moment. A schedule is advanced in the tr
 enqueues its jobs, so only one of them can run it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Sequence

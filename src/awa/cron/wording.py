@@ -1,7 +1,5 @@
 """Describe schedules, their ticks and backfills in sentences."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime
 from typing import Final

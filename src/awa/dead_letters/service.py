@@ -4,8 +4,6 @@ A dead letter is a row beside the failed job. Retrying and purging lock the job,
 simultaneous requests succeeds. Changes of many dead letters are batch operations.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import asdict, dataclass, replace
 from datetime import datetime

@@ -10,11 +10,9 @@ import subprocess
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, Any, TypeVar
+from typing import IO, Any
 
 from awa.core.errors import AwaError
-
-T = TypeVar("T")
 
 CANDIDATES = ("nobody", "postgres", "daemon")
 COMMAND_TIMEOUT_S = 300
@@ -56,7 +54,7 @@ class Account:
         if self.uid is not None and self.gid is not None:
             os.chown(path, self.uid, self.gid, follow_symlinks=False)
 
-    def _call(
+    def _call[T](
         self, start: Callable[..., T], command: Sequence[str | Path], cwd: Path, **options: Any
     ) -> T:
         environment = {name: os.environ[name] for name in _KEPT_VARIABLES if name in os.environ}

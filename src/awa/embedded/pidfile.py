@@ -44,7 +44,7 @@ def read_postmaster(cluster: Path) -> Postmaster | None:
         port = int(lines[3])
         socket_dir = lines[4]
         listens = lines[5]
-    except (FileNotFoundError, IndexError, ValueError):
+    except FileNotFoundError, IndexError, ValueError:
         return None
     status = lines[7].strip() if len(lines) > 7 else ""
     return Postmaster(pid, port, Path(socket_dir), bool(listens.strip()), status)
@@ -58,7 +58,7 @@ def replace_stale_pid(cluster: Path) -> None:
     path = cluster / "postmaster.pid"
     try:
         pid = int(path.read_text().split("\n", 1)[0])
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return
     if not _exists(pid) or is_server_of(pid, cluster):
         return

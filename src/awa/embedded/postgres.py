@@ -38,7 +38,7 @@ def start_server(
     tcp_port: int | None = None,
     binaries: PostgresBinaries | None = None,
     start_timeout_s: float = START_TIMEOUT_S,
-) -> "Server":
+) -> Server:
     """Start the server of this data folder, or use it if it is running.
 
     `settings` apply if the server is started here. `tcp_port` enables TCP on loopback with a

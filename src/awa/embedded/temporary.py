@@ -81,5 +81,5 @@ def _remove_if_abandoned(path: Path) -> bool:
             remove_socket_dir(folder)
             rmtree(path, ignore_errors=True)
             return True
-    except (OSError, AwaError):  # in use, or removed by another process
+    except OSError, AwaError:  # in use, or removed by another process
         return False

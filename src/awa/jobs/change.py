@@ -5,8 +5,6 @@ another transaction has locked the job, the change is retried for some seconds. 
 names the `actor` of a change, by default the database user.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from datetime import datetime
@@ -500,7 +498,7 @@ async def cancel_by_unique_key(
             return await cancel_job(conn, job_id, reason=reason, still=still, warn=warn)
         except _KeyTaken:
             continue
-        except (Conflict, NotFound):
+        except Conflict, NotFound:
             if await unique.holder(conn, key) == job_id:
                 raise
 

@@ -83,7 +83,7 @@ async def export_to(
     return export.jobs
 
 
-async def about_export(export: "Export", job_filter: JobFilter) -> list[str]:
+async def about_export(export: Export, job_filter: JobFilter) -> list[str]:
     """Return remarks about the search of a finished export."""
     if export.jobs and not (job_filter.reads_args or job_filter.tags_none or job_filter.exclude):
         return remarks.about_spelling(job_filter)

@@ -373,7 +373,7 @@ def _text(value: Any) -> str | None:
 def _moment(value: Any) -> datetime | None:
     try:
         moment = datetime.fromisoformat(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
     return moment if moment.utcoffset() is not None else None
 

@@ -5,8 +5,6 @@ of its jobs announced. A transaction that is older than the lock may have found 
 is polled until these transactions have ended, as in `awa.core.engine.working.idle`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from contextvars import Context

@@ -57,7 +57,7 @@ class Finding:
     search: str = ""  # the jobs that the next step changes
     _example_id: int | None = None  # a job that the text names, for the link of a notice
     # The finding before `of` limited its commands. orjson leaves out names with an underscore.
-    _original: "Finding | None" = field(default=None, repr=False, compare=False)
+    _original: Finding | None = field(default=None, repr=False, compare=False)
 
     @property
     def key(self) -> str:
@@ -65,12 +65,12 @@ class Finding:
         digest = sha256(self.subject.encode(errors="replace")).hexdigest()[:16]
         return f"{self.code}-{digest}" if self.subject else self.code
 
-    def of(self, database: str | None) -> "Finding":
+    def of(self, database: str | None) -> Finding:
         """Return the finding as one about this database of a fleet."""
         limited = self.with_commands(lambda text: for_database(text, database))
         return replace(limited, database=database, _original=self.for_all_databases())
 
-    def for_all_databases(self) -> "Finding":
+    def for_all_databases(self) -> Finding:
         """Return the finding as it was before `of`."""
         return self._original or self
 
@@ -90,7 +90,7 @@ class Finding:
         command = "" if self.suggests("cron", "set") else self.command
         return self.json() | {"job_id": self.job_id or self._example_id, "command": command}
 
-    def with_commands(self, rewrite: Callable[[str], str]) -> "Finding":
+    def with_commands(self, rewrite: Callable[[str], str]) -> Finding:
         """Return the finding with each text rewritten that may suggest a command."""
         offer = self.offer and replace(self.offer, command=rewrite(self.offer.command))
         return replace(

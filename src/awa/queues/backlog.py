@@ -23,7 +23,7 @@ def backlog_query(queues: Sequence[str] | None) -> Query[list[Row]]:
 
 async def whole_backlog(
     conn: Connection, queues: Sequence[str] | None, lanes: list[Row]
-) -> dict[str, "Backlog"]:
+) -> dict[str, Backlog]:
     """Return the waiting jobs by queue. Sends more queries if many wait, or not all in lanes."""
     looked = lanes[0]["looked"] if lanes else 0
     counted = count.up_to(count.AT_MOST_JOBS, looked, "backlog", {"available": looked})

@@ -180,7 +180,7 @@ async def _filled(conn: Connection, rows: list[QueueSettings]) -> list[Queue]:
             **outlook[name],
         }
 
-    return list(map(filled, rows, names))
+    return list(map(filled, rows, names, strict=True))
 
 
 def _counts_outside_lanes(names: list[str], at_most: int) -> Query[dict[str, Counts]]:

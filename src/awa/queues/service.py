@@ -1,10 +1,8 @@
 """Pause, resume, limit and drain queues."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
-from typing import Any, Final, Literal, TypeAlias, TypeVar, cast
+from typing import Any, Final, Literal, TypeAlias, cast
 
 from awa import batch
 from awa.core.checks import (
@@ -35,7 +33,6 @@ RATE_PERIOD_MIN_S: Final = 0.1
 RATE_PERIOD_MAX_S: Final = rates.PERIOD_MAX_S
 
 Limit: TypeAlias = int | Literal[Unchanged.UNCHANGED] | None
-T = TypeVar("T")
 
 LIST_HINT: Final = "to list the queues, run: awa queue list"
 
@@ -241,7 +238,7 @@ async def require(conn: Connection, queue: str, *, hint: str | None = LIST_HINT)
     await existing(conn, queue, exists, hint)
 
 
-async def existing(
+async def existing[T](
     conn: Connection, queue: str, result: T | None, hint: str | None = LIST_HINT
 ) -> T:
     """Return what was found for a queue. Raises NotFound with a similar name if it is empty."""

@@ -1,7 +1,5 @@
 """List, pause and resume releases, in one database or in a fleet."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime
 from typing import Annotated, Final, cast

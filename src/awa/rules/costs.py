@@ -1,9 +1,8 @@
 """What the waiting jobs cost under a limit with a `cost`, and how long its quota needs for them."""
 
-from typing import Final
+from typing import Final, TypedDict
 
 from psycopg import sql
-from typing_extensions import TypedDict
 
 from awa.core.db import run
 from awa.core.errors import TooSlow

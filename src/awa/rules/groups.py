@@ -7,10 +7,9 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Final
+from typing import Final, TypedDict
 
 from psycopg import sql
-from typing_extensions import TypedDict
 
 from awa.core.db import run
 from awa.core.db.run import Connection, Row

@@ -148,7 +148,7 @@ async def _taken_jobs(databases: Databases, rule: StoredRule) -> list[str]:
         return []
     try:
         return await service.taken_jobs(databases, rule["action"], JobFilter.parse(rule["filter"]))
-    except (ValidationError, Forbidden):
+    except ValidationError, Forbidden:
         return []
 
 

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from operator import itemgetter
-from typing import Any, Final, NotRequired, TypeVar, Unpack, cast
+from typing import Any, Final, NotRequired, Unpack, cast
 from uuid import UUID, uuid4
 
 from psycopg.types.json import Jsonb
@@ -57,8 +57,6 @@ from awa.rules.maintenance_tasks import STEP_MAX_JOBS, close
 from awa.rules.reading import read, values
 from awa.rules.reading.read import StoredRule
 from awa.toolkit import merge
-
-T = TypeVar("T")
 
 SPREAD_MAX_S: Final = 366 * 86_400
 # The call that ends a rule releases this many jobs itself, and the leader the rest.
@@ -138,7 +136,7 @@ async def preview(
     filter: Any,
     *,
     settings: Settings | None = None,
-    **options: "Unpack[batch.PreviewOptions]",  # quoted, so that previews load on first use
+    **options: Unpack[batch.PreviewOptions],  # quoted, so that previews load on first use
 ) -> RulePreview:
     """Count and sample the jobs of a rule. Raises ValidationError and TooSlow."""
     rule = Rule.parse(action, spec, filter)
@@ -586,7 +584,7 @@ async def taken_jobs(databases: Databases, action: str, job_filter: JobFilter) -
     return remarks.by_database(gathered.results)
 
 
-async def _each(
+async def _each[T](
     databases: Databases, work: Callable[[Connection], Awaitable[T]], *, partial_ok: bool = False
 ) -> Gathered[T]:
     """Run `work` in each database. With `partial_ok`, raise an error only if all of them fail."""

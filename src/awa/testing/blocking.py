@@ -1,12 +1,10 @@
 """Synchronous versions of the test helpers, such as `drain` and `run_job`."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from functools import wraps
-from typing import Any, Concatenate, ParamSpec, TypeVar, Unpack
+from typing import Any, Concatenate, Unpack
 
 from awa.apps.client.blocking import Client
 from awa.apps.client.client import AsyncClient
@@ -20,11 +18,8 @@ from awa.testing.draining import drain
 from awa.testing.enqueued import EnqueuedOptions, Kind, assert_enqueued, find_enqueued
 from awa.testing.running import run_job
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
-
-def _blocking(
+def _blocking[**P, T](
     function: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]],
     *,
     needs_commit: bool = False,

@@ -3,8 +3,6 @@
 A job's `delay` is based on Python's clock, but the database's clock decides which jobs are due.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final

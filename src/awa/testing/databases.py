@@ -1,7 +1,5 @@
 """Databases for tests. Each is a copy of a migrated one, which takes milliseconds."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

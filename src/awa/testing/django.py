@@ -3,12 +3,10 @@
 Nothing here imports Django for other clients.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Callable, Coroutine
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from psycopg.conninfo import conninfo_to_dict
 
@@ -20,7 +18,6 @@ from awa.core.tasks.task import Tasks
 
 log = Log("awa")
 
-T = TypeVar("T")
 
 UNCOMMITTED: Final = "can't reach the jobs of Django's open transaction, such as a TestCase's"
 COMMIT_HINT: Final = "use a TransactionTestCase, or awa.testing.eager"
@@ -54,7 +51,7 @@ def threads_for(tasks: Tasks) -> Threads:
     return _OrmThread() if is_django(tasks) else Threads()
 
 
-def run_blocking(work: Coroutine[Any, Any, T]) -> T:
+def run_blocking[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine whose calls of the ORM return to this thread.
 
     Awa's pool is closed afterwards, so that Django can drop its test database.

@@ -4,8 +4,6 @@ This uses the worker's code without its loops, so retries, metadata and errors a
 production.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Run jobs at the moment they are enqueued, without a worker or a database."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@
 open transaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final, Protocol, TypeAlias, TypedDict, Unpack, runtime_checkable
 

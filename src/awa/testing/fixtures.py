@@ -11,8 +11,6 @@ The fixtures use the server at AWA_TEST_DATABASE_URL, whose user must be allowed
 databases. Without that variable, they start an embedded server, which needs the extra `embedded`.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Run bulk operations for `drain`, with the leader's steps but without its lease and its pauses."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from functools import cache, partial

@@ -1,13 +1,11 @@
 """Run a single handler, without a worker or a database."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from time import monotonic
-from typing import Any, Final, TypeVar, Unpack, cast
+from typing import Any, Final, Unpack, cast
 from uuid import uuid4
 
 import orjson
@@ -31,8 +29,6 @@ from awa.core.tasks.prepare import NewJob, prepare
 from awa.core.tasks.task import Task, Tasks
 from awa.testing.django import threads_for
 from awa.testing.workflows import MemoryStore, Signals
-
-T = TypeVar("T")
 
 # The event loop has only weak references to its tasks.
 _late_handlers: Final[set[asyncio.Task[Any]]] = set()
@@ -330,7 +326,7 @@ class _Callbacks:
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
 
-    def from_thread(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def from_thread[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         return from_thread(self._loop, coroutine)
 
     async def register(self, attempt: Attempt, timeout_seconds: float) -> CallbackToken:

@@ -1,7 +1,5 @@
 """The journal of a workflow that `run_job` runs without a database."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from copy import deepcopy

@@ -81,5 +81,5 @@ def _phrases(values: Mapping[str, Any], formatters: Mapping[str, _Phrase]) -> st
 def _phrase(name: str, value: Any, formatters: Mapping[str, _Phrase]) -> str:
     try:
         return formatters[name](value)
-    except (KeyError, TypeError, ValueError, OverflowError):  # from SQL, or from a newer release
+    except KeyError, TypeError, ValueError, OverflowError:  # from SQL, or from a newer release
         return f"{name.replace('_', ' ')} {value}"

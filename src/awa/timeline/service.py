@@ -1,14 +1,10 @@
 """Read the timeline, of one database or of a fleet."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, tzinfo
 from functools import partial
-from typing import Any, Final, NotRequired, Self, cast
-
-from typing_extensions import TypedDict
+from typing import Any, Final, NotRequired, Self, TypedDict, cast
 
 from awa.core.checks import PAGE_DEFAULT_ROWS, PAGE_MAX_ROWS, check_actor, check_page, check_queue
 from awa.core.db import run

@@ -13,7 +13,7 @@ from asyncio import AbstractEventLoop
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 from weakref import WeakSet, finalize, ref
 
 from awa.core import lazy
@@ -39,7 +39,6 @@ else:
     pools = lazy.module("awa.core.db.pool")
     Settings = lazy.name("awa.core.settings", "Settings")
 
-T = TypeVar("T")
 Scope: TypeAlias = Literal["plain", "atomic", "read"]
 """On a framework's connection: run as it is, in a transaction, or in one that is rolled back."""
 
@@ -88,7 +87,7 @@ class _Loop:
             await self.pool.close()
 
 
-async def _close_with_its_loop(weak: ref[_Loop]) -> AsyncGenerator[None, None]:
+async def _close_with_its_loop(weak: ref[_Loop]) -> AsyncGenerator[None]:
     try:
         yield  # `asyncio.run` closes generators after all tasks have ended
     finally:
@@ -186,7 +185,7 @@ class Connector:
         """True if notifications arrive through a different URL than the pool uses."""
         return self._listen_url is not None
 
-    def per_loop(self, create: Callable[..., T], *args: Any) -> T:
+    def per_loop[T](self, create: Callable[..., T], *args: Any) -> T:
         """Return the object that `create` makes for this event loop. It needs `async close()`."""
         attached = self._here().attached
         instance: T = attached.get(create) or attached.setdefault(create, create(*args))
@@ -233,15 +232,15 @@ class Connector:
                 self._unclaimed.append(state.pool)
         self.closed = False
 
-    def call(self, work: Coroutine[Any, Any, T], scope: Scope) -> Awaitable[T]:
+    def call[T](self, work: Coroutine[Any, Any, T], scope: Scope) -> Awaitable[T]:
         """Run a call about single jobs. A web framework runs it on its own connection."""
         return work
 
-    def call_sync(self, work: Coroutine[Any, Any, T], scope: Scope) -> T:
+    def call_sync[T](self, work: Coroutine[Any, Any, T], scope: Scope) -> T:
         """As `call`, for blocking code, even if that runs on the loop of `portal()`."""
         return self.call_on_pool(work)
 
-    def call_on_pool(self, work: Coroutine[Any, Any, T]) -> T:
+    def call_on_pool[T](self, work: Coroutine[Any, Any, T]) -> T:
         """As `call_sync`, but never on a framework's connection, so that the work can wait."""
         loop = running_loop()
         portal = self._portal()

@@ -13,11 +13,8 @@ from typing import (
     TYPE_CHECKING,
     Any,
     Concatenate,
-    Generic,
-    ParamSpec,
     Protocol,
     TypeAlias,
-    TypeVar,
     cast,
 )
 
@@ -34,9 +31,6 @@ if TYPE_CHECKING:
 else:
     Connection = lazy.hint("awa.core.db.run", "Connection")
 
-P = ParamSpec("P")
-T = TypeVar("T")
-F = TypeVar("F", bound=Callable[..., Awaitable[Any]])
 
 Locate: TypeAlias = Callable[[Databases], Awaitable[str]]
 """Returns the name of the database that holds an object."""
@@ -44,7 +38,7 @@ Locate: TypeAlias = Callable[[Databases], Awaitable[str]]
 log = Log("awa.fleet")
 
 
-class Service(Generic[P, T]):
+class Service[**P, T]:
     """A function for one connection that `takes_target` has made to work on any target."""
 
     def __init__(
@@ -71,7 +65,7 @@ class Service(Generic[P, T]):
         return await gather(target, lambda _, conn: self._work(conn, *args, **kwargs))
 
 
-def takes_target(
+def takes_target[**P, T](
     merge: Callable[..., Any] = merges.by_database, ignore: Errors = NotFound
 ) -> Callable[[Callable[Concatenate[Connection, P], Awaitable[T]]], Service[P, T]]:
     """Make a service of a function that does the same in each database, on its own.
@@ -107,7 +101,7 @@ class Members(Protocol):
     ) -> AbstractAsyncContextManager[None]: ...
 
 
-def in_job_database(*, waits: bool = False) -> Callable[[F], F]:
+def in_job_database[F: Callable[..., Awaitable[Any]]](*, waits: bool = False) -> Callable[[F], F]:
     """In a fleet, run a client's method in the database of its job, or in the named `database`.
 
     A method that `waits` gets the job as it was given, and also begins during an outage. Inside
@@ -139,7 +133,7 @@ def in_job_database(*, waits: bool = False) -> Callable[[F], F]:
     return decorate
 
 
-async def each(target: Target, work: Callable[[Connection], Awaitable[T]]) -> dict[str, T]:
+async def each[T](target: Target, work: Callable[[Connection], Awaitable[T]]) -> dict[str, T]:
     """Return the results of the reachable databases by name, as `Gathered.check` decides."""
     return (await gather(target, lambda _, conn: work(conn))).check().results
 

@@ -20,12 +20,10 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from itertools import zip_longest
 from pathlib import Path
-from typing import Final, NamedTuple, Self, TypeVar, cast
+from typing import Final, NamedTuple, Self, cast
 
 from awa.core.command import Command
 from awa.core.errors import marked, respellers
-
-T = TypeVar("T")
 
 # Without `--database`, these commands cover all databases of a fleet.
 PER_DATABASE: Final = (
@@ -247,7 +245,7 @@ def for_database(text: str, name: str | None) -> str:
     return text if name is None else PLAIN.apply(text, DatabaseChoice(name))
 
 
-def in_document(document: T, rewrite: Callable[[str], str]) -> T:
+def in_document[T](document: T, rewrite: Callable[[str], str]) -> T:
     """Return a JSON document with its warnings and hints rewritten."""
     if not isinstance(document, Mapping):
         return document

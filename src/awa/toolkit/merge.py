@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from awa.core import lazy
 from awa.core.fleet.gather import Gathered, is_fleet
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 else:
     remarks = lazy.module("awa.core.query.advising.remarks")
 
-T = TypeVar("T")
 
 Lists: TypeAlias = Mapping[str, Iterable[Mapping[str, Any]]]
 """The rows of each database."""
@@ -33,7 +32,7 @@ _COMBINED: Final[Mapping[str, Callable[..., Any]]] = {
 }
 
 
-class Listed(list[T]):
+class Listed[T](list[T]):
     """Rows of several databases. `unreachable` has the errors of those whose rows are missing."""
 
     def __init__(self, rows: Iterable[T], unreachable: dict[str, str]) -> None:
@@ -41,14 +40,16 @@ class Listed(list[T]):
         self.unreachable = unreachable
 
 
-def listed(
+def listed[T](
     page: tuple[list[T], str | None], outcome: Gathered[Any]
 ) -> tuple[Listed[T], str | None]:
     """Add the unreachable databases to a page of rows and its cursor."""
     return Listed(page[0], outcome.unreachable), page[1]
 
 
-async def pages(read: Callable[..., Awaitable[tuple[list[T], str | None]]], limit: int) -> list[T]:
+async def pages[T](
+    read: Callable[..., Awaitable[tuple[list[T], str | None]]], limit: int
+) -> list[T]:
     """Call `read(cursor=…)` until there are `limit` rows or no more pages."""
     rows, cursor = await read(cursor=None)
     while cursor and len(rows) < limit:
@@ -60,7 +61,7 @@ async def pages(read: Callable[..., Awaitable[tuple[list[T], str | None]]], limi
     return rows
 
 
-def first(outcome: Gathered[T]) -> T:
+def first[T](outcome: Gathered[T]) -> T:
     """Return the result of the first database."""
     return next(iter(outcome.results.values()))
 

@@ -1,7 +1,5 @@
 """An event loop in its own thread, which runs coroutines for a blocking caller."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket
@@ -12,12 +10,10 @@ from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, contextmanager
 from contextvars import copy_context
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from awa.core.support.caller import BLOCKED_CALLER, find_caller
 from awa.core.support.waiting import in_daemon_thread
-
-T = TypeVar("T")
 
 
 class Portal:
@@ -31,7 +27,7 @@ class Portal:
         self._join: Callable[[], object] = lambda: None
         self._lock = threading.Lock()
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in the portal's thread and wait for its result.
 
         Ctrl-C cancels the coroutine and waits until it has ended, so that nothing is left half
@@ -46,7 +42,7 @@ class Portal:
                 _result(self.submit(_let_cancelled_tasks_end()))
             raise
 
-    def submit(self, work: Coroutine[Any, Any, T]) -> Future[T]:
+    def submit[T](self, work: Coroutine[Any, Any, T]) -> Future[T]:
         """Start a coroutine in the portal's thread."""
         loop = self.loop or self._start()
         context = copy_context()
@@ -54,7 +50,7 @@ class Portal:
         return context.run(asyncio.run_coroutine_threadsafe, work, loop)
 
     @contextmanager
-    def entered(self, manager: AbstractAsyncContextManager[T]) -> Iterator[T]:
+    def entered[T](self, manager: AbstractAsyncContextManager[T]) -> Iterator[T]:
         """Use an async context manager in a `with` block."""
         entered = self.run(manager.__aenter__())
         try:
@@ -95,7 +91,7 @@ def _gevent() -> Any:
     return monkey and monkey.is_module_patched("threading") and sys.modules["gevent"]
 
 
-def _result(future: Future[T]) -> T:
+def _result[T](future: Future[T]) -> T:
     """Wait for a result from another thread. Other greenlets run meanwhile."""
     if gevent := _gevent():
         hub = gevent.get_hub()

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 from awa.core.db import reading
 from awa.core.errors import FieldProblem, invalid_field, invalid_fields
@@ -12,7 +12,6 @@ from awa.core.query.filter import JobFilter
 from awa.core.query.searching import search
 from awa.toolkit.fleet import Target, each
 
-R = TypeVar("R", bound=Mapping[str, Any])
 Filter: TypeAlias = JobFilter | Mapping[str, Any] | None
 
 # None is the strictest value of these fields.
@@ -26,7 +25,7 @@ class Selection:
     filter: Filter
     warnings: Sequence[str] = ()
 
-    def add_warnings(self, result: R) -> R:
+    def add_warnings[R: Mapping[str, Any]](self, result: R) -> R:
         """Return a result with the warnings about the search before its own warnings."""
         return remarks.added(result, [*self.warnings, *result.get("warnings", ())])
 

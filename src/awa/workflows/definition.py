@@ -1,7 +1,5 @@
 """The definition of a workflow. This module loads neither psycopg nor pydantic."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final, Literal, TypeAlias

@@ -1,7 +1,5 @@
 """The exceptions of workflows."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Self

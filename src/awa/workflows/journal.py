@@ -1,7 +1,5 @@
 """The journal of a workflow in memory, and how it is read."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import sys
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -138,8 +137,8 @@ async def test_list_jobs_returns_arguments_that_python_cannot_parse(
         await conn.execute("SELECT awa.enqueue('k', %s)", [args])
     listed = [job.args for job in await client.list_jobs()]
     assert listed[::2] == [{}, {"n": float("inf")}]
-    # Python 3.14 limits the depth by the size of the stack, so it can parse this.
-    assert listed[1] == deep or (sys.version_info >= (3, 14) and json.dumps(listed[1]) == deep)
+    # The size of the stack decides whether Python can parse this.
+    assert listed[1] == deep or json.dumps(listed[1]) == deep
 
 
 @pytest.mark.parametrize("run_at", [None, LATER])

@@ -3,12 +3,12 @@
 from collections.abc import Generator, Iterable
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
+from typing import TypedDict
 from zoneinfo import ZoneInfo
 
 import pendulum
 import pydantic
 import pytest
-from typing_extensions import TypedDict
 
 import awa
 from awa.testing import drain, run_job
@@ -107,7 +107,7 @@ async def test_iterables_in_a_model_arrive_as_lists_and_text():
 
 
 async def test_generator_stays_an_iterator():
-    assert next(await arrived(Generator[int, None, None], (n for n in [7]))) == 7
+    assert next(await arrived(Generator[int], (n for n in [7]))) == 7
 
 
 @pytest.mark.parametrize(
@@ -129,7 +129,7 @@ async def test_values_of_pendulum_arrive_equal(hint, value):
 
 async def enqueue_with_times(client, at, span):
     @client.task
-    async def remind(at: "datetime", day: date) -> datetime:
+    async def remind(at: datetime, day: date) -> datetime:
         return at
 
     @client.task

@@ -141,7 +141,7 @@ def test_interrupted_call_is_cancelled(database_url: str, monkeypatch: pytest.Mo
     with awa.Client(database_url) as client:
         real = Future.result
 
-        def interrupted(self: "Future[object]", timeout: float | None = None) -> object:
+        def interrupted(self: Future[object], timeout: float | None = None) -> object:
             assert began.wait(60)
             monkeypatch.setattr(Future, "result", real)
             raise KeyboardInterrupt

@@ -85,7 +85,7 @@ async def test_partial_model_arrives_as_it_is(hint, value):
     client = awa.AsyncClient()
 
     @client.task
-    async def update(given: hint, numbers: Generator[int, None, None]) -> None:
+    async def update(given: hint, numbers: Generator[int]) -> None:
         assert (described(given), list(numbers)) == (described(value), [1])
 
     assert (await run_job(client, update.draft(value, iter([1])))).outcome == "completed"

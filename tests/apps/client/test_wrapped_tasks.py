@@ -4,7 +4,6 @@ import asyncio
 import functools
 import inspect
 import socket
-import sys
 from datetime import date
 from functools import partial, wraps
 
@@ -119,19 +118,19 @@ class Mailer:
     def __init__(self):
         self.options = {"tls": True}
 
-    async def __call__(self, day: "date"):
+    async def __call__(self, day: date):
         return repr(day)
 
     @record
-    def send(self, day: "date", copies: int = 1):
+    def send(self, day: date, copies: int = 1):
         return repr((day, copies))
 
     @classmethod
-    def build(cls, day: "date"):
+    def build(cls, day: date):
         return repr((cls, day))
 
 
-def book(day: "date", copies: int = 1, *, session=None):
+def book(day: date, copies: int = 1, *, session=None):
     return repr((day, copies, session))
 
 
@@ -144,7 +143,7 @@ def session_first(session: socket.socket, day: date, copies: int = 1):
     return repr((session, day, copies))
 
 
-def session_last(day: date, session: "Undefined"):  # noqa: F821
+def session_last(day: date, session: Undefined):  # noqa: F821
     return repr((day, session))
 
 
@@ -304,7 +303,6 @@ class Order:
 """
 
 
-@pytest.mark.skipif(sys.version_info < (3, 14), reason="annotations are lazy since Python 3.14")
 async def test_annotations_may_name_what_is_not_defined_yet():
     client = awa.AsyncClient()
     module = {"client": client, "awa": awa, "__name__": __name__}

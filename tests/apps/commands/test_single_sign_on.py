@@ -6,7 +6,7 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict
 
 LOGIN = """
-def who(request):
+def who(request: OnlyForTypeCheckers):
     return ("zoe", "operator") if request.headers.get("authorization") == "Bearer zoe" else None
 """
 DJANGO_LOGIN = """

@@ -36,7 +36,7 @@ sys.exit(main())
 class Terminal:
     """A program on a terminal with 80 columns."""
 
-    def __init__(self, screen: int, process: "subprocess.Popen[bytes]") -> None:
+    def __init__(self, screen: int, process: subprocess.Popen[bytes]) -> None:
         self._screen, self._process = screen, process
         self._seen = ""
 

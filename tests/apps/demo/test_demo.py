@@ -30,7 +30,7 @@ TIMEOUT_S = 240
 
 
 @contextmanager
-def program(*arguments: str, **environment: str) -> Iterator["subprocess.Popen[str]"]:
+def program(*arguments: str, **environment: str) -> Iterator[subprocess.Popen[str]]:
     kept = {name: value for name, value in os.environ.items() if not name.startswith("AWA_")}
     with subprocess.Popen(
         [sys.executable, "-m", "awa", *arguments],
@@ -46,7 +46,7 @@ def program(*arguments: str, **environment: str) -> Iterator["subprocess.Popen[s
             process.kill()
 
 
-def lines(process: "subprocess.Popen[str]") -> Iterator[dict[str, Any]]:
+def lines(process: subprocess.Popen[str]) -> Iterator[dict[str, Any]]:
     assert process.stdout is not None
     for line in process.stdout:
         yield orjson.loads(line)

@@ -129,7 +129,7 @@ async def test_edit_says_what_is_new_retyped_or_invalid(conn):
     for spec, expected in cases:
         said = await warnings(conn, spec)
         assert len(said) == len(expected), said
-        assert all(map(re.search, expected, said)), said
+        assert all(map(re.search, expected, said, strict=True)), said
 
 
 @pytest.mark.usefixtures("uploads")

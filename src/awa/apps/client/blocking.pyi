@@ -10,8 +10,8 @@ from uuid import UUID
 
 from awa.apps.client.client import AsyncClient
 from awa.apps.client.function_task import FunctionTask
-from awa.apps.client.tasks import Function, M, TaskDecorator
-from awa.apps.client.workflows import P, R, WorkflowDecorator
+from awa.apps.client.tasks import Function, TaskDecorator
+from awa.apps.client.workflows import WorkflowDecorator
 from awa.batch.client.bulk.methods import Bulk
 from awa.batch.client.submitting import Filter
 from awa.batch.operation import APPROVAL_EXPIRY_S, OperationOptions, Rate, SubmitOptions
@@ -27,7 +27,16 @@ from awa.core.outcome import Backoff
 from awa.core.query.filter import JobFilter
 from awa.core.settings import Settings
 from awa.core.states import JobState
-from awa.core.tasks.task import Event, H, Handler, L, TaskOptions, UnknownArgs
+from awa.core.tasks.task import (
+    Event,
+    Handler,
+    Hook,
+    Lifespan,
+    Middleware,
+    SyncMiddleware,
+    TaskOptions,
+    UnknownArgs,
+)
 from awa.cron.backfill import Backfill
 from awa.cron.bulk_changes import CronChange
 from awa.cron.client import _LEFT_OUT
@@ -37,7 +46,6 @@ from awa.cron.service import CronJob
 from awa.dead_letters.service import DeadLetter, Depth, DlqSetting
 from awa.jobs.causes.groups import Group
 from awa.jobs.causes.why import Explanation
-from awa.jobs.client.enqueueing import A
 from awa.jobs.client.transaction import Transaction as AsyncTransaction
 from awa.monitoring.client import Health
 from awa.queues.service import Limit, QueueSettings, QueueStats
@@ -103,7 +111,7 @@ class Transaction:
             DatabaseError: If PostgreSQL rejects the statement.
             Conflict: If the transaction has ended.
         """
-    def insert(self, args: A, **options: Unpack[JobOptions]) -> Job[A]:
+    def insert[A](self, args: A, **options: Unpack[JobOptions]) -> Job[A]:
         """Enqueue a job in this transaction. Workers see it only after the commit.
 
         Args:
@@ -1081,7 +1089,7 @@ class Client:
         Raises:
             Conflict: If operations are already frozen.
         """
-    def insert(self, args: A, **options: Unpack[JobOptions]) -> Job[A]:
+    def insert[A](self, args: A, **options: Unpack[JobOptions]) -> Job[A]:
         """Enqueue a job.
 
         To commit the job together with your own rows, use `transaction`. If this client doesn't
@@ -1156,7 +1164,7 @@ class Client:
             >>> [job.priority for job in jobs]
             [2, 1]
         """
-    def lifespan(self, function: L) -> L:
+    def lifespan[L: Lifespan](self, function: L) -> L:
         """Open and close resources once in each process that runs handlers.
 
         Args:
@@ -1376,7 +1384,7 @@ class Client:
         Raises:
             ValidationError: If the limit is out of range.
         """
-    def middleware(self, function: M) -> M:
+    def middleware[M: Middleware | SyncMiddleware](self, function: M) -> M:
         """Register a function that wraps every handler.
 
         The middleware that you register first is the outermost. Its return value or exception
@@ -1499,7 +1507,7 @@ class Client:
             ('completed', 1)
             >>> await client.shutdown()
         """
-    def on(self, event: Event | str) -> Callable[[H], H]:
+    def on[H: Hook](self, event: Event | str) -> Callable[[H], H]:
         """Register a hook that this client's worker calls when a job event occurs.
 
         The hook receives an `awa.JobEvent`. For "started", that happens when the handler is about
@@ -2739,7 +2747,7 @@ class Client:
             'pending'
         """
     @overload
-    def task(
+    def task[A](
         self, args: type[A], **options: Unpack[TaskOptions[A]]
     ) -> Callable[[Handler[A]], Handler[A]]:
         """Register a function as a task, with `@client.task` or `@client.task(queue=…)`.
@@ -2816,7 +2824,9 @@ class Client:
             5
         """
     @overload
-    def task(self, args: Function[P, R], **options: Unpack[TaskOptions[Any]]) -> FunctionTask[P, R]:
+    def task[**P, R](
+        self, args: Function[P, R], **options: Unpack[TaskOptions[Any]]
+    ) -> FunctionTask[P, R]:
         """Register a function as a task, with `@client.task` or `@client.task(queue=…)`.
 
         An async function runs on the worker's event loop, and a synchronous function in a thread.
@@ -3089,7 +3099,7 @@ class Client:
             ValidationError: If the ID or the timeout is invalid.
         """
     @overload
-    def workflow(
+    def workflow[**P, R](
         self, function: Callable[P, Coroutine[Any, Any, R]]
     ) -> FunctionTask[P, Coroutine[None, None, R]]:
         """Register an async function as a durable workflow, which you enqueue like a task.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, overload
 
 from awa.core import context, lazy
 from awa.core.arguments.signature import Signature
@@ -18,13 +18,8 @@ if TYPE_CHECKING:
 else:
     Child = lazy.name("awa.workflows.calls.children", "Child")
 
-P = ParamSpec("P")
-Q = ParamSpec("Q")
-R = TypeVar("R")
-T = TypeVar("T")
 
-
-class ChildCalls(Generic[P, R]):
+class ChildCalls[**P, R]:
     """The part of a function task that workflows use."""
 
     _task: Task[Any]
@@ -40,18 +35,18 @@ class ChildCalls(Generic[P, R]):
         def _options_now(self) -> JobOptions: ...
 
     @overload
-    def run(  # type: ignore[misc]
+    def run[**Q, T](  # type: ignore[misc]
         self: Callable[Concatenate[Job[Any], Q], Coroutine[Any, Any, T]],
         /,
         *args: Q.args,
         **kwargs: Q.kwargs,
     ) -> Coroutine[None, None, T]: ...
     @overload
-    def run(  # type: ignore[misc]
+    def run[**Q, T](  # type: ignore[misc]
         self: Callable[Concatenate[Job[Any], Q], T], /, *args: Q.args, **kwargs: Q.kwargs
     ) -> Coroutine[None, None, T]: ...
     @overload
-    def run(  # type: ignore[misc]
+    def run[**Q, T](  # type: ignore[misc]
         self: Callable[Q, Coroutine[Any, Any, T]], /, *args: Q.args, **kwargs: Q.kwargs
     ) -> Coroutine[None, None, T]: ...
     @overload

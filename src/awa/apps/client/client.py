@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from functools import wraps
-from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Protocol, cast
 
 from awa.apps.client.workflows import WorkflowMethods
 from awa.batch.client.methods import BatchMethods
@@ -23,7 +23,7 @@ from awa.core.errors import Conflict, invalid_field
 from awa.core.job import CURRENT_JOB
 from awa.core.logs import Log
 from awa.core.support.objects import without_collections
-from awa.core.tasks.task import Event, H, L
+from awa.core.tasks.task import Event, Hook, Lifespan
 from awa.core.units.times import in_seconds
 from awa.cron.client import CronMethods
 from awa.dead_letters.client import DeadLetterMethods
@@ -48,8 +48,6 @@ else:
     with_all_queues = lazy.name("awa.core.all_queues", "with_all_queues")
     Connection = lazy.hint("awa.core.db.run", "Connection")
 
-T = TypeVar("T")
-F = TypeVar("F", bound=Callable[..., Any])
 
 # Like inserts, these methods call the context's hooks, which may read thread-local data.
 TAKE_SCOPE: Final = ("cancel_by_unique_key", "set_cron_job")
@@ -85,7 +83,7 @@ class ScheduleMethods(CronMethods):
             yield bridged(connection, blocking=False)
 
 
-def call_on_blocking(
+def call_on_blocking[T](
     method: Callable[..., Coroutine[Any, Any, T]], /, *args: Any, **options: Any
 ) -> T:
     """Call one of these methods with a blocking `connection`, in the thread that owns it."""
@@ -103,7 +101,7 @@ class RunMethods(ScheduleMethods, RuleMethods):
     # Set by `awa worker run`, which then ends the worker itself.
     _request_stop: Callable[[], object] | None = None
 
-    def on(self, event: Event | str) -> Callable[[H], H]:
+    def on[H: Hook](self, event: Event | str) -> Callable[[H], H]:
         """Register a hook that this client's worker calls when a job event occurs.
 
         The hook receives an `awa.JobEvent`. For "started", that happens when the handler is about
@@ -140,7 +138,7 @@ class RunMethods(ScheduleMethods, RuleMethods):
 
         return register
 
-    def lifespan(self, function: L) -> L:
+    def lifespan[L: Lifespan](self, function: L) -> L:
         """Open and close resources once in each process that runs handlers.
 
         Args:
@@ -321,7 +319,7 @@ class AsyncClient(
     """
 
 
-def on_selector_loop(function: F) -> F:
+def on_selector_loop[F: Callable[..., Any]](function: F) -> F:
     """On Windows, run a function of a client in its thread if psycopg refuses the caller's loop."""
 
     @wraps(function)

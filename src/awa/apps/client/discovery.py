@@ -1,11 +1,9 @@
 """The registry of tasks that have no client, and the discovery of `tasks.py`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from importlib import import_module
 from importlib.util import find_spec
-from typing import Any, Final, TypeVar, Unpack
+from typing import Any, Final, Unpack
 from weakref import WeakSet
 
 from awa.core.arguments.signature import Signature
@@ -13,8 +11,6 @@ from awa.core.errors import invalid_field
 from awa.core.options import Options
 from awa.core.tasks.task import Handler, Task, TaskOptions, Tasks
 from awa.toolkit.client import ClientBase
-
-A = TypeVar("A")
 
 
 class SharedTasks(Tasks):
@@ -27,7 +23,7 @@ class SharedTasks(Tasks):
         self._clients: WeakSet[ClientBase] = WeakSet()
         self._own_defaults: list[tuple[Task[Any], Options]] = []
 
-    def add(
+    def add[A](
         self,
         args_type: type[A],
         handler: Handler[A],

@@ -1,7 +1,5 @@
 """Insert drafts on the connection that they name. See `core/tasks/draft_connections.py`."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from dataclasses import dataclass
 from typing import Any

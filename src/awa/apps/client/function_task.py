@@ -9,11 +9,9 @@ from typing import (
     TYPE_CHECKING,
     Any,
     Concatenate,
-    ParamSpec,
     Protocol,
     Self,
     TypeAlias,
-    TypeVar,
     Unpack,
     cast,
     overload,
@@ -45,15 +43,11 @@ else:
     DraftConnection = lazy.name("awa.apps.client.draft_connection", "DraftConnection")
     Key = lazy.hint("awa.core.fleet.placement", "Key")
 
-A = TypeVar("A")
-P = ParamSpec("P")
-Q = ParamSpec("Q")
-R = TypeVar("R")
 
 Arguments: TypeAlias = dict[str, Any]
 Calls: TypeAlias = Iterable[Draft[Arguments] | tuple[object, ...] | Mapping[str, object]]
 # With FunctionTask instead of Callable, mypy would let callers omit any first parameter.
-_TakesJob: TypeAlias = Callable[Concatenate[Job[Any], Q], Any]
+type _TakesJob[**Q] = Callable[Concatenate[Job[Any], Q], Any]
 
 _OPTIONS = ("connection", "delay", *JOB_OPTIONS, "key", "database", "step")
 _SCOPES: dict[str, Scope] = {"insert": "plain", "insert_many": "atomic"}
@@ -66,7 +60,7 @@ _CELERY_METHODS = {
 }
 
 
-class FunctionTask(Draftable, ChildCalls[P, R], TaskResults):
+class FunctionTask[**P, R](Draftable, ChildCalls[P, R], TaskResults):
     """A function whose calls can be enqueued as jobs.
 
     `@client.task` and `@client.workflow` create these objects. Calling a task directly runs the
@@ -198,7 +192,7 @@ class FunctionTask(Draftable, ChildCalls[P, R], TaskResults):
         return changed
 
     @overload
-    def draft(  # type: ignore[misc]
+    def draft[**Q](  # type: ignore[misc]
         self: _TakesJob[Q], /, *args: Q.args, **kwargs: Q.kwargs
     ) -> Draft[Arguments]: ...
     @overload
@@ -236,7 +230,7 @@ class FunctionTask(Draftable, ChildCalls[P, R], TaskResults):
         return draft_call(self._task, self._signature, args, kwargs, options, connection=connection)
 
     @overload
-    async def enqueue(  # type: ignore[misc]
+    async def enqueue[**Q](  # type: ignore[misc]
         self: _TakesJob[Q], /, *args: Q.args, **kwargs: Q.kwargs
     ) -> Job[Arguments]: ...
     @overload
@@ -272,7 +266,7 @@ class FunctionTask(Draftable, ChildCalls[P, R], TaskResults):
         return await self._insert(call, "insert", bridge.insert_job)
 
     @overload
-    def enqueue_sync(  # type: ignore[misc]
+    def enqueue_sync[**Q](  # type: ignore[misc]
         self: _TakesJob[Q], /, *args: Q.args, **kwargs: Q.kwargs
     ) -> Job[Arguments]: ...
     @overload
@@ -382,7 +376,7 @@ class FunctionTask(Draftable, ChildCalls[P, R], TaskResults):
             raise at_position(problem, len(drafts)) from problem
         return drafts
 
-    async def _insert(self, jobs: Any, method: str, bridged: Callable[..., Awaitable[A]]) -> A:
+    async def _insert[A](self, jobs: Any, method: str, bridged: Callable[..., Awaitable[A]]) -> A:
         self._refuse_in_workflow()
         if (eager := self._client._eager) is not None:
             ran: A = await eager.run(method, jobs)
@@ -400,7 +394,7 @@ class FunctionTask(Draftable, ChildCalls[P, R], TaskResults):
             lambda: client._connector.call(self._send(client, method, jobs), _SCOPES[method]),
         )
 
-    def _insert_sync(self, jobs: Any, method: str, bridged: Callable[..., A]) -> A:
+    def _insert_sync[A](self, jobs: Any, method: str, bridged: Callable[..., A]) -> A:
         self._refuse_in_workflow()
         if (eager := self._client._eager) is not None:
             ran: A = eager.run_sync(method, jobs)
@@ -429,7 +423,7 @@ class FunctionTask(Draftable, ChildCalls[P, R], TaskResults):
         client = self._client._producer()
         return client._connector.call_sync(self._send(client, method, jobs), _SCOPES[method])
 
-    def _send(self, client: TaskClient, method: str, jobs: Any) -> Coroutine[Any, Any, A]:
+    def _send[A](self, client: TaskClient, method: str, jobs: Any) -> Coroutine[Any, Any, A]:
         place = self._place if client._places_jobs else {}
         sending: Coroutine[Any, Any, A] = getattr(client, method)(jobs, **place)
         return sending
@@ -438,7 +432,7 @@ class FunctionTask(Draftable, ChildCalls[P, R], TaskResults):
 def _check_delay(delay: float | timedelta | None) -> timedelta | None:
     try:
         return delay if isinstance(delay, timedelta | None) else timedelta(seconds=delay)
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         raise invalid_field("delay", f"expected seconds or a timedelta, got {delay!r}") from None
 
 

@@ -3,8 +3,6 @@
 Run it with `python -m awa.apps.client.generate`.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import subprocess
@@ -103,7 +101,8 @@ def _signature(method: Callable[..., Any]) -> str:
     parsed = ast.parse(textwrap.dedent(inspect.getsource(method))).body[0]
     assert isinstance(parsed, ast.FunctionDef | ast.AsyncFunctionDef)
     returns = f" -> {ast.unparse(parsed.returns)}" if parsed.returns else ""
-    return f"def {parsed.name}({ast.unparse(parsed.args)}){returns}:"
+    generic = f"[{', '.join(map(ast.unparse, parsed.type_params))}]" if parsed.type_params else ""
+    return f"def {parsed.name}{generic}({ast.unparse(parsed.args)}){returns}:"
 
 
 def _origins(modules: set[str]) -> dict[str, str]:

@@ -3,19 +3,15 @@
 Raising an error instead would break `asyncio.run(task.enqueue(…))`, which makes the same call.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Generator, Iterator
 from functools import partial, update_wrapper
 from types import MethodType
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from awa.core.support.waiting import running_loop
 
-F = TypeVar("F", bound=Callable[..., Any])
 
-
-def also_outside_loop(method: F) -> F:
+def also_outside_loop[F: Callable[..., Any]](method: F) -> F:
     """Make an async method of a task call its `_sync` version if blocking code calls it."""
     return cast("F", update_wrapper(_Method(method), method))
 

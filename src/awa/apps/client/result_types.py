@@ -4,36 +4,31 @@ They take the task's return type first, and then remove the coroutine and outcom
 With overloads on the task itself, mypy infers `Any` if a parameter contains `Any`, as `Job` does.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from datetime import timedelta
-from typing import Any, Generic, Protocol, TypeVar, overload
+from typing import Any, Protocol, overload
 
 from awa.core.job import Job
 from awa.core.outcome import Outcome
-
-T = TypeVar("T")
-R_co = TypeVar("R_co", covariant=True)
 
 
 class ResultMethod(Protocol):
     """`result` as an attribute of the class."""
 
-    def __get__(self, task: Callable[..., T], owner: object = None, /) -> ResultCall[T]: ...
+    def __get__[T](self, task: Callable[..., T], owner: object = None, /) -> ResultCall[T]: ...
 
 
-class ResultCall(Generic[R_co]):
-    """`result` of a task whose function returns `R_co`."""
+class ResultCall[R]:
+    """`result` of a task whose function returns `R`."""
 
     @overload
-    def __call__(
+    def __call__[T](
         self: ResultCall[Coroutine[Any, Any, T | Outcome]],
         job_or_id: Job[Any] | int,
         timeout: float | timedelta | None = None,
     ) -> Coroutine[Any, Any, T]: ...
     @overload
-    def __call__(
+    def __call__[T](
         self: ResultCall[T | Outcome],
         job_or_id: Job[Any] | int,
         timeout: float | timedelta | None = None,
@@ -45,20 +40,20 @@ class ResultCall(Generic[R_co]):
 class SyncResultMethod(Protocol):
     """`result_sync` as an attribute of the class."""
 
-    def __get__(self, task: Callable[..., T], owner: object = None, /) -> SyncResultCall[T]: ...
+    def __get__[T](self, task: Callable[..., T], owner: object = None, /) -> SyncResultCall[T]: ...
 
 
-class SyncResultCall(Generic[R_co]):
-    """`result_sync` of a task whose function returns `R_co`."""
+class SyncResultCall[R]:
+    """`result_sync` of a task whose function returns `R`."""
 
     @overload
-    def __call__(
+    def __call__[T](
         self: SyncResultCall[Coroutine[Any, Any, T | Outcome]],
         job_or_id: Job[Any] | int,
         timeout: float | timedelta | None = None,
     ) -> T: ...
     @overload
-    def __call__(
+    def __call__[T](
         self: SyncResultCall[T | Outcome],
         job_or_id: Job[Any] | int,
         timeout: float | timedelta | None = None,

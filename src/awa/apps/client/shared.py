@@ -1,7 +1,5 @@
 """`awa.shared_task`, which declares a task without a client."""
 
-from __future__ import annotations
-
 from typing import Final, cast
 
 from awa.apps.client.discovery import SHARED

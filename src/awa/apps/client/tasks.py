@@ -1,9 +1,7 @@
 """`client.task` and `client.middleware`, which register functions with a client."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
-from typing import Any, ParamSpec, Protocol, TypeVar, Unpack, get_origin, overload
+from typing import Any, Protocol, Unpack, get_origin, overload
 
 from awa.apps.client.discovery import SHARED, import_related
 from awa.apps.client.function_task import FunctionTask, TaskClient
@@ -14,40 +12,33 @@ from awa.core.errors import invalid_field
 from awa.core.logs import Log
 from awa.core.tasks.task import Handler, Middleware, SyncMiddleware, TaskOptions
 
-A = TypeVar("A")
-M = TypeVar("M", bound=Middleware | SyncMiddleware)
-P = ParamSpec("P")
-R = TypeVar("R")
-R_co = TypeVar("R_co", covariant=True)
-
-
 log = Log("awa.node")
 
 
-class Function(Protocol[P, R_co]):
+class Function[**P, R](Protocol):
     """A function, but not a class."""
 
     @property
     def __code__(self) -> object: ...
 
-    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R_co: ...
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R: ...
 
 
 class TaskDecorator(Protocol):
     """The result of `client.task(queue=…)`."""
 
-    def __call__(self, function: Callable[P, R], /) -> FunctionTask[P, R]: ...
+    def __call__[**P, R](self, function: Callable[P, R], /) -> FunctionTask[P, R]: ...
 
 
 class TaskMethods(TaskClient):
     """The client's methods that define tasks."""
 
     @overload
-    def task(
+    def task[A](
         self, args: type[A], **options: Unpack[TaskOptions[A]]
     ) -> Callable[[Handler[A]], Handler[A]]: ...
     @overload
-    def task(
+    def task[**P, R](
         self, args: Function[P, R], **options: Unpack[TaskOptions[Any]]
     ) -> FunctionTask[P, R]: ...
     @overload
@@ -172,7 +163,7 @@ class TaskMethods(TaskClient):
     def _load_tasks(self) -> None:
         """Import tasks that only a worker needs. A framework's client overrides it."""
 
-    def middleware(self, function: M) -> M:
+    def middleware[M: Middleware | SyncMiddleware](self, function: M) -> M:
         """Register a function that wraps every handler.
 
         The middleware that you register first is the outermost. Its return value or exception

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, Protocol, Unpack, overload
 
 from awa.apps.client.function_task import FunctionTask
 from awa.apps.client.tasks import TaskMethods
@@ -31,14 +31,11 @@ else:
     send_signal = lazy.name("awa.workflows.service", "send_signal")
     signal_once = lazy.name("awa.workflows.calls.steps", "signal_once")
 
-P = ParamSpec("P")
-R = TypeVar("R")
-
 
 class WorkflowDecorator(Protocol):
     """The result of `client.workflow(queue=…)`."""
 
-    def __call__(
+    def __call__[**P, R](
         self, function: Callable[P, Coroutine[Any, Any, R]], /
     ) -> FunctionTask[P, Coroutine[None, None, R]]: ...
 
@@ -47,7 +44,7 @@ class WorkflowMethods(TaskMethods):
     """The client's methods for workflows."""
 
     @overload
-    def workflow(
+    def workflow[**P, R](
         self, function: Callable[P, Coroutine[Any, Any, R]]
     ) -> FunctionTask[P, Coroutine[None, None, R]]: ...
     @overload

@@ -3,8 +3,6 @@
 That script, and its command line, can decide which settings the application loads.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import runpy

@@ -4,8 +4,6 @@ A `manage.py` that opens a port or takes a lock can't run a second time. This fi
 and imports nothing of Awa, because the script may have to patch or configure libraries first.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import runpy

@@ -1,9 +1,10 @@
 """`awa serve`: the console and the HTTP API."""
 
+from __future__ import annotations
+
 import asyncio
 import gc
 import importlib
-import inspect
 import sys
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
@@ -13,6 +14,7 @@ from awa.core.callback import Signer
 from awa.core.db.migrate import wait_for_migration
 from awa.core.errors import invalid_field, nearest
 from awa.core.settings import Settings
+from awa.core.support.annotations import signature_of
 from awa.toolkit.cli.errors import Interrupted
 from awa.toolkit.cli.logs import LogFormatOption, configure_logging
 from awa.toolkit.cli.options import options_of, warn_if_password_is_exposed
@@ -87,10 +89,10 @@ class _Options(NamedTuple):
     read_only: bool
     callbacks_only: bool
     root_path: str
-    authenticate: "Authenticate | None"
+    authenticate: Authenticate | None
 
 
-def _load_hook(spec: str) -> "Authenticate":
+def _load_hook(spec: str) -> Authenticate:
     """Return the function of MODULE:FUNCTION. Raises ValidationError or ImportFailed."""
     from awa.apps.commands.importing import load_module
     from awa.apps.server.startup_check import run_startup_check
@@ -107,8 +109,8 @@ def _load_hook(spec: str) -> "Authenticate":
         raise wrong(option, f"the module {module_name} has no {name!r}", hint)
     hook: Authenticate = getattr(module, name)
     try:
-        inspect.signature(hook, follow_wrapped=False).bind("request")
-    except (TypeError, ValueError):
+        signature_of(hook, follow_wrapped=False).bind("request")
+    except TypeError, ValueError:
         message = f"{spec} isn't a function of one argument"
         raise wrong(option, message, f"define it as: def {name}(request)") from None
     run_startup_check(hook)  # before the command connects to the database

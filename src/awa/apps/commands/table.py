@@ -1,7 +1,5 @@
 """The commands of `awa`, in the order of --help. Only the one that runs is imported."""
 
-from __future__ import annotations
-
 import copy
 import gc
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """`awa worker run --burst`: the supervisor asks its processes until none of them has work."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from typing import Final

@@ -88,7 +88,7 @@ def _ask(path: Path, page: str) -> tuple[str | None, list[str]]:
         if response.status == HTTPStatus.OK:
             return None, document.get("warnings", [])
         return document["error"]["message"], []
-    except (TimeoutError, HTTPException, ConnectionResetError):
+    except TimeoutError, HTTPException, ConnectionResetError:
         return "the supervisor doesn't respond", []
     finally:
         connection.close()

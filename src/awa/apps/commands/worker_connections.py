@@ -5,7 +5,7 @@ import math
 import os
 from collections.abc import Coroutine
 from time import monotonic
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from awa.apps.client.client import AsyncClient
 from awa.apps.commands.worker_exit import limit_exit
@@ -17,14 +17,14 @@ from awa.core.db.own_pool import REFUSED_LOG_INTERVAL_S
 from awa.core.errors import AwaError, DatabaseError
 from awa.core.logs import Log
 
-T = TypeVar("T")
-
 REFUSED_RETRY_S: Final = 0.5
 
 log = Log("awa.worker")
 
 
-def run_within_budget(client: AsyncClient, link: SupervisorLink, main: Coroutine[Any, Any, T]) -> T:
+def run_within_budget[T](
+    client: AsyncClient, link: SupervisorLink, main: Coroutine[Any, Any, T]
+) -> T:
     """Run `main` with this process's share of AWA_MAX_CONNECTIONS, once the server has room."""
     config = link.config
     is_maintenance = config.number == MAINTENANCE

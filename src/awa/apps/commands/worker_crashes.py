@@ -1,7 +1,5 @@
 """Crash handling inside a worker process of `awa worker run`."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The replies of a worker process to its supervisor."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping
 from concurrent.futures import CancelledError

@@ -6,8 +6,6 @@ This class has only what differs from a client: its databases, and where new job
 the features pass its databases to their services, see `awa.toolkit.fleet`.
 """
 
-from __future__ import annotations
-
 from collections.abc import (
     AsyncIterator,
     Awaitable,
@@ -22,7 +20,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager, context
 from copy import copy
 from datetime import timedelta
 from functools import cached_property
-from typing import Any, Self, TypeVar, Unpack
+from typing import Any, Self, Unpack
 from uuid import UUID
 
 from awa.apps.client.client import AsyncClient
@@ -56,8 +54,6 @@ from awa.jobs.client.transaction import Transaction
 from awa.monitoring.client import Health
 from awa.toolkit.fleet import log_gaps
 from awa.toolkit.merge import values
-
-A = TypeVar("A")
 
 
 class Fleet(AsyncClient):
@@ -238,7 +234,7 @@ class Fleet(AsyncClient):
         return await self._members.migrate(storage)
 
     @using_draft_connection
-    async def insert(
+    async def insert[A](
         self,
         args: A,
         *,
@@ -312,7 +308,7 @@ class Fleet(AsyncClient):
             jobs, options, used, lambda member: member.insert_many(jobs, **options)
         )
 
-    async def _anywhere(
+    async def _anywhere[A](
         self,
         jobs: Sequence[Any],
         options: JobOptions,

@@ -1,13 +1,11 @@
 """The databases of a fleet: their clients, and which of them holds a key or a job."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import asynccontextmanager
 from time import monotonic
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from awa.apps.client.client import AsyncClient
 from awa.core.db.catalog import Storage
@@ -32,8 +30,6 @@ from awa.core.job import Job, id_of
 from awa.core.logs import Log
 from awa.core.tasks.prepare import DEPENDENT
 from awa.toolkit.fleet import ProgramDatabases, log_gaps
-
-T = TypeVar("T")
 
 # How long opening or starting waits for the other databases after the first one is ready.
 OTHERS_WAIT_S: Final = 1.0
@@ -206,7 +202,7 @@ class FleetMembers:
             self._confirmed.add(name)
         return client
 
-    async def anywhere(
+    async def anywhere[T](
         self, options: Iterable[str], insert: Callable[[AsyncClient], Awaitable[T]]
     ) -> T:
         """Insert jobs that have these options and no key into a database that accepts them."""
@@ -238,7 +234,7 @@ class FleetMembers:
                 )
         return self._names
 
-    async def _read_soon(self, read: Callable[[Connection], Awaitable[T]]) -> dict[str, T]:
+    async def _read_soon[T](self, read: Callable[[Connection], Awaitable[T]]) -> dict[str, T]:
         """Read from the databases that respond soon. Raises an error if none does."""
         outcome = await gather(
             self.databases, lambda _, conn: read(conn), others_wait_s=OTHERS_WAIT_S
@@ -260,7 +256,7 @@ def _log_growth(growth: Growth) -> None:
         log.warning("adding %s to the fleet: %s", ", ".join(growth.adding), effect["title"])
 
 
-async def first_successes(
+async def first_successes[T](
     names: Collection[str], work: Callable[[str], Awaitable[T]]
 ) -> Gathered[T]:
     """Wait for one database to succeed, and briefly for the others. Raises an error if all fail."""

@@ -1,7 +1,5 @@
 """Run a worker and maintenance for each database of a fleet, in one process."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager

@@ -5,8 +5,6 @@ claim reserves its share. A claim that takes too long loses its reservation, so 
 doesn't respond holds no slots.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque

@@ -4,8 +4,6 @@ With a URL, the app opens and closes its own pool. If the database is down, the 
 and returns 503 until it is back.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import cache

@@ -53,7 +53,7 @@ class Connections:
         """Log each of uvicorn's warnings about clients at most once a minute."""
         return record.levelno != logging.WARNING or self._log_limit.left(str(record.msg)) >= 0
 
-    def add(self, connection: "LimitedProtocol") -> None:
+    def add(self, connection: LimitedProtocol) -> None:
         """Move a connection to the end of the list, and close one if there are too many."""
         self.open.pop(connection, None)
         self.open[connection] = None

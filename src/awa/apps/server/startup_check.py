@@ -1,14 +1,12 @@
 """Lets one of Awa's own `authenticate` functions check its settings before a server starts."""
 
 from collections.abc import Callable
-from typing import Final, TypeVar
-
-Hook = TypeVar("Hook", bound=Callable[..., object])
+from typing import Final
 
 _ATTRIBUTE: Final = "__awa_startup_check__"
 
 
-def checked_by(check: Callable[[], object]) -> Callable[[Hook], Hook]:
+def checked_by[Hook: Callable[..., object]](check: Callable[[], object]) -> Callable[[Hook], Hook]:
     """Give a function a check, which raises an AwaError if the function can't work."""
 
     def mark(hook: Hook) -> Hook:

@@ -3,8 +3,6 @@
 The supervisor has no connection, and may not know the URL. So one of its processes reports them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from time import monotonic

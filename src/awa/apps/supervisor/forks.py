@@ -4,8 +4,6 @@ They are forked before the supervisor has threads, connections or an event loop,
 needs them. Later processes, such as replacements, start a new interpreter.
 """
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import gc

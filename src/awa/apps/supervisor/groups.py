@@ -7,8 +7,6 @@ A SIGKILL to the supervisor's group then misses the workers, although it is mean
 *witness*, an idle process in that group, tells this case from the death of the supervisor alone.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import signal

@@ -6,8 +6,6 @@ never fails because the database is down. Until it fails, it lists warnings abou
 replacements that wait.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -3,8 +3,6 @@
 It supports GET and HEAD requests for a few paths, and closes the connection after each.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping
@@ -48,10 +46,8 @@ class HttpServer:
         try:
             async with asyncio.timeout(REQUEST_MAX_S):
                 await self._handle(reader, writer)
-        except (TimeoutError, OSError, EOFError, asyncio.LimitOverrunError):
+        except TimeoutError, OSError, EOFError, asyncio.LimitOverrunError:
             pass  # the client is slow, has disconnected, or sent an invalid request
-        except asyncio.CancelledError:
-            pass  # the program ends; Python 3.11 would log a cancelled connection as an error
         finally:
             if writer in self._connections:
                 self._connections.remove(writer)

@@ -4,8 +4,6 @@ It runs in a thread, so that it also works while the event loop is blocked. If t
 the worker shuts down gracefully, unless the supervisor's whole process group was killed.
 """
 
-from __future__ import annotations
-
 import atexit
 import faulthandler
 import io

@@ -1,7 +1,5 @@
 """Combine the metrics of the worker processes for one scrape."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from operator import add
 from typing import Final

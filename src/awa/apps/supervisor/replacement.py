@@ -9,8 +9,6 @@ If a successor can't start, the process may be in its way, for example with a po
 application opens. It then waits in the same way, and ends before the next successor starts.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Sequence

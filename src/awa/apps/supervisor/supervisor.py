@@ -6,8 +6,6 @@ process that reports a limit of its lifetime. Maintenance gets a process without
 they can't slow it down.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os

@@ -4,8 +4,6 @@ Otherwise the leader would rescue its jobs, and count a crash for each. The supe
 connection, so another of its processes sends them. If there is none, it starts a stand-in.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Sequence
 from time import monotonic

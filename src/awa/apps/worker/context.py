@@ -1,7 +1,5 @@
 """The interface between the parts of a worker."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from awa.apps.worker.attempts.attempt import Attempt, WorkerLedger

@@ -10,8 +10,6 @@ in one transaction. The hook of a Django task that has timed out in the ORM take
 that thread has returned.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Container
 from typing import Any, Final

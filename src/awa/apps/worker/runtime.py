@@ -3,8 +3,6 @@
 Without queues it only sends heartbeats, for processes that run only maintenance.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

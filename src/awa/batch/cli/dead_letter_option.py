@@ -149,7 +149,7 @@ async def _submit(
         try:
             with approval.counted_with(jobs):
                 rows.append(await cli.submit_one(context, session, operation, flags, after=after))
-        except (NotConfirmed, NothingToChange):
+        except NotConfirmed, NothingToChange:
             session.out.say("The dead letters stay as they are.")
     return rows
 

@@ -6,7 +6,7 @@ plan token of that preview, so jobs that arrive later are left out.
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Annotated, Any, Final, TypeVar, cast
+from typing import Annotated, Any, Final, cast
 
 import orjson
 import typer
@@ -45,8 +45,6 @@ from awa.toolkit.cli.options import options_of, refuse_repeated
 from awa.toolkit.cli.output import Output, short_time
 from awa.toolkit.cli.session import Session, run
 from awa.toolkit.cli.values import checked_object
-
-T = TypeVar("T")
 
 _EXAMPLE: Final = next(iter(KINDS.values()))
 # With --yes, nobody is there to repeat the command if older jobs begin to match.
@@ -225,7 +223,7 @@ async def _planned(
     return operation, plan.count
 
 
-def bound(
+def bound[T](
     session: Session,
     function: Callable[..., Awaitable[T]],
     *args: Any,

@@ -44,7 +44,7 @@ class Continuation:
     operation: Operation
 
     @classmethod
-    async def of(cls, target: Target, id_or_prefix: UUID | str) -> "Continuation":
+    async def of(cls, target: Target, id_or_prefix: UUID | str) -> Continuation:
         """Read the operation. Raises `NotFound`, and `Conflict` if it can't be continued."""
         operation = await parts.get(as_databases(target), await resolve(target, id_or_prefix))
         kind = KINDS.get(operation["op_kind"])

@@ -7,7 +7,7 @@ attributes describe the kind, and an instance is the checked spec of one operati
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import Annotated, Any, ClassVar, Final, Literal, NamedTuple, Self, TypeVar
+from typing import Annotated, Any, ClassVar, Final, Literal, NamedTuple, Self
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationInfo
 from pydantic import ValidationError as PydanticError
@@ -360,13 +360,11 @@ class EditingKind(Kind):
     undo_moves_jobs = False
 
 
-K = TypeVar("K", bound=type[Kind])
-
 KINDS: Final[dict[str, type[Kind]]] = {}
 """All kinds that can be submitted, by name."""
 
 
-def register(kind: K) -> K:
+def register[K: type[Kind]](kind: K) -> K:
     """Make a kind available in every interface; used as a class decorator."""
     KINDS[kind.name] = kind
     return kind

@@ -15,7 +15,7 @@ def fits_types(args: Any, form: CallForm) -> bool:
     """Return whether Celery's worker can give the arguments their recorded types."""
     try:
         with_types(args, form.types)
-    except (ValidationError, KeyError, AttributeError):  # the last two for malformed types
+    except ValidationError, KeyError, AttributeError:  # the last two for malformed types
         return False
     return True
 

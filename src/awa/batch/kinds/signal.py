@@ -31,7 +31,7 @@ def _check_payload(value: object, info: ValidationInfo) -> object:
         payload = restore_floats(value if info.context is None else loads_strictly(str(value)))
         json.dumps(payload, allow_nan=False)
         text = orjson.dumps(shortest_form(payload))
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         raise refused('expected JSON, such as true, "a text" or {"by": "ada"}') from None
     if len(text) > PAYLOAD_MAX_BYTES or has_nul(text):
         raise refused(f"at most {PAYLOAD_MAX_BYTES:,} bytes, without NUL characters")

@@ -71,7 +71,7 @@ class Check:
     hold_choice: bool | None = None
     """The state of the checkbox of `hold_jobs`, if the operator has changed it."""
 
-    def with_hold(self, choice: bool | None, inherited: bool | None = None) -> "Check":
+    def with_hold(self, choice: bool | None, inherited: bool | None = None) -> Check:
         """Return the check with the operator's choice. A continuation inherits its proposal."""
         proposal = self.spec.holds_by_default if inherited is None else inherited
         check = replace(self, proposes_hold=proposal)

@@ -69,7 +69,7 @@ async def _count(conn: Connection, first_id: UUID) -> int | None:
                 bound=first["scan_bound"] or JOB_ID_MAX,
                 selected_at=first["previewed_at"] or first["started_at"] or first["submitted_at"],
             )
-    except (Forbidden, TooSlow, ValidationError):
+    except Forbidden, TooSlow, ValidationError:
         return None
     return int(row["jobs"])
 

@@ -7,7 +7,7 @@ with the errors of the others. The part of a single database is the whole result
 from collections.abc import Iterable, Mapping
 from functools import partial
 from itertools import chain
-from typing import Any, Final, NotRequired, TypeVar, cast
+from typing import Any, Final, NotRequired, cast
 from uuid import UUID
 
 from awa.batch.erasing import remains
@@ -22,8 +22,6 @@ from awa.core.fleet.gather import Databases, Gathered, as_only, gather, is_fleet
 from awa.core.fleet.nodes import node_of
 from awa.core.query.filter import JobFilter
 from awa.toolkit.merge import values
-
-T = TypeVar("T")
 
 # An operation has the first of these states that one of its parts has.
 STATE_ORDER: Final = (
@@ -171,7 +169,7 @@ def jobs_left(operation: Operation) -> int | None:
     return None if limit is None else limit - int(used)
 
 
-def undoable(gathered: Gathered[T]) -> Gathered[T]:
+def undoable[T](gathered: Gathered[T]) -> Gathered[T]:
     """Leave out the databases that have nothing to undo, unless that is true of all."""
     errors = {
         name: error for name, error in gathered.errors.items() if not has_nothing_to_undo(error)

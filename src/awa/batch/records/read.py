@@ -111,7 +111,7 @@ def as_uuid(operation_id: UUID | str) -> UUID:
         return operation_id
     try:
         return UUID(operation_id)
-    except (ValueError, AttributeError, TypeError):
+    except ValueError, AttributeError, TypeError:
         raise no_such_operation(operation_id) from None
 
 

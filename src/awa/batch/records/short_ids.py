@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Awaitable, Callable
-from typing import Concatenate, Final, ParamSpec, TypeVar
+from typing import Concatenate, Final
 from uuid import UUID
 
 from awa.batch.records.read import as_uuid, no_such_operation
@@ -11,9 +11,6 @@ from awa.core.errors import NotFound, ValidationError
 from awa.core.fleet.gather import Databases, as_databases, gather
 from awa.core.units.formatting import with_zone
 from awa.toolkit.fleet import Target
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 SHOWN_CHARS: Final = 8
 CANDIDATES_MAX_COUNT: Final = 10
@@ -68,7 +65,7 @@ async def complete(
     return next(map(as_uuid, rows), None)
 
 
-def by_short_id(
+def by_short_id[**P, T](
     service: Callable[Concatenate[Databases, UUID, P], Awaitable[T]],
 ) -> Callable[Concatenate[Target, UUID | str, P], Awaitable[T]]:
     """Return a service that also accepts a connection and a short id."""

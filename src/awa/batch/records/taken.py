@@ -105,7 +105,7 @@ async def _read(conn: Connection, operation: Operation) -> list[_Taken]:
     if not has_hidden_values(first["filter"]) and masked_spec(first["spec"]) == first["spec"]:
         try:
             return await _count(conn, first, parsed, takers)
-        except (Forbidden, TooSlow):
+        except Forbidden, TooSlow:
             return [_uncounted(first, parsed, taker, takers) for taker in takers]
     return [_Taken(taker, None) for taker in takers]
 

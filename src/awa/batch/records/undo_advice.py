@@ -23,7 +23,7 @@ class UndoScope:
         """Return the scope of an undo or of its preview."""
         return cls(undo["filter"], "also_ran" in undo["spec"])
 
-    def covers(self, other: "UndoScope") -> bool:
+    def covers(self, other: UndoScope) -> bool:
         """Return whether an undo with this scope leaves nothing for one with the other."""
         return self.filter in ({}, other.filter) and (self.also_ran or not other.also_ran)
 
@@ -34,7 +34,7 @@ class UndoScope:
 
     def move_back_advice(
         self, spec: Mapping[str, Any], skipped: Mapping[str, int] | None, *, is_whole: bool
-    ) -> list["Advice"]:
+    ) -> list[Advice]:
         """Describe the jobs that an undo leaves where a move has put them.
 
         If a limit or a stop has left other jobs too, no command selects only these.

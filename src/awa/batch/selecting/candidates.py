@@ -50,14 +50,14 @@ class Candidates:
     ended_at: sql.Composable = field(default_factory=lambda: sql.SQL("j.finalized_at"))
     why_not: sql.Composable | None = None
     """The reason for which `where` rejects a job, if a preview counts those jobs too."""
-    before_comparison: "Candidates | None" = None
+    before_comparison: Candidates | None = None
     """The matching jobs, if these are chosen among them by a comparison."""
     among: str | None = None
     """The only ids that a continuation or an undo with a search may change, as a multirange."""
     search: tuple[JobSource, JobFilter] | None = None
     """What `narrowed` searches, if each statement would otherwise read the completed jobs."""
 
-    async def narrowed(self, conn: Connection, *, with_unchecked: bool = False) -> "Candidates":
+    async def narrowed(self, conn: Connection, *, with_unchecked: bool = False) -> Candidates:
         """Search the history once for all later statements. The caller limits the time."""
         if self.search is None:
             return self
@@ -75,7 +75,7 @@ class Candidates:
         )
         return jobs.only(self.among)
 
-    def only(self, ids: str | None) -> "Candidates":
+    def only(self, ids: str | None) -> Candidates:
         """Return the jobs whose ids are in a multirange. None keeps all."""
         if ids is None:
             return self

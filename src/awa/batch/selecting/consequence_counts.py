@@ -132,8 +132,8 @@ async def _read(
         after=values_after(change),
         kept=sql.SQL(_kept() if jobs.before_comparison else ""),
         details=sql.SQL(details),
-        counts=sql.SQL(", ".join(map(_total, numbers, cases))),
-        examples=sql.SQL(", ".join(map(_example, numbers, cases))),
+        counts=sql.SQL(", ".join(map(_total, numbers, cases, strict=True))),
+        examples=sql.SQL(", ".join(map(_example, numbers, cases, strict=True))),
     )
     (row,) = await run.rows_of(conn, statement, {**jobs.params, "step": step})
     # A share is more exact, above all if the case applies to every job.

@@ -158,7 +158,7 @@ class Footprint:
         """True if it can make cancelled jobs wait again."""
         return self.revives_jobs and not self._may_refuse("state", _values(JobState.CANCELLED))
 
-    def can_outrun(self, earlier: "Footprint", *, with_holds: bool = False) -> bool:
+    def can_outrun(self, earlier: Footprint, *, with_holds: bool = False) -> bool:
         """Return whether this operation can let a job start that an earlier one selects.
 
         `with_holds`: a rule holds jobs, which an edit can release.
@@ -169,7 +169,7 @@ class Footprint:
         columns = HELD_COLUMNS if with_holds else START_COLUMNS
         return bool(columns & self.writes.keys()) and self._can_change_jobs_of(earlier)
 
-    def can_disturb(self, earlier: "Footprint") -> bool:
+    def can_disturb(self, earlier: Footprint) -> bool:
         """Return whether this operation can change what an earlier one selects, or make a change
         that the earlier one would overwrite. A stop that makes the earlier one needless doesn't.
         """
@@ -180,30 +180,30 @@ class Footprint:
         )
         return bool(meets) and not self._is_apart(earlier)
 
-    def must_follow(self, earlier: "Footprint") -> bool:
+    def must_follow(self, earlier: Footprint) -> bool:
         """Return whether this operation waits for an earlier one before it changes their jobs."""
         return self.can_disturb(earlier) or self.can_outrun(earlier)
 
-    def overtakes(self, earlier: "Footprint") -> bool:
+    def overtakes(self, earlier: Footprint) -> bool:
         """Return whether this operation goes ahead of an earlier one with the same priority.
 
         Only a stop does. Other operations that needn't follow run beside the earlier one.
         """
         return self.stops_jobs and not self.must_follow(earlier)
 
-    def sets_same_column(self, other: "Footprint") -> bool:
+    def sets_same_column(self, other: Footprint) -> bool:
         """Return whether the second change to a job replaces the first."""
         return bool((self.writes.keys() & other.writes.keys()) - NOT_OVERWRITTEN)
 
-    def can_share_jobs(self, other: "Footprint") -> bool:
+    def can_share_jobs(self, other: Footprint) -> bool:
         """Return whether a job can belong to both operations, before or after either."""
         return not self._is_apart(other)
 
-    def can_stop(self, later: "Footprint") -> bool:
+    def can_stop(self, later: Footprint) -> bool:
         """Return whether this operation can stop a job that a later one selects."""
         return self.stops_jobs and not self._is_apart(later)
 
-    def can_feed(self, later: "Footprint") -> bool:
+    def can_feed(self, later: Footprint) -> bool:
         """Return whether this operation can make jobs match a later one.
 
         Filters with different tags or arguments count as unrelated, although a job can have both.
@@ -238,7 +238,7 @@ class Footprint:
         return term == self.needed_tag or _is_implied(term, self.wants)
 
     def filter_around(
-        self, others: Iterable["Footprint"], among: "Footprint | None" = None
+        self, others: Iterable[Footprint], among: Footprint | None = None
     ) -> JobFilter:
         """Return a filter for the jobs that this operation selects before or after the others.
 
@@ -259,7 +259,7 @@ class Footprint:
             ]
         return JobFilter.model_construct(_fields_set=set(conditions), **conditions)
 
-    def _supersedes(self, earlier: "Footprint") -> bool:
+    def _supersedes(self, earlier: Footprint) -> bool:
         """Return whether this operation stops their common jobs in either order."""
         if not self.stops_jobs or self.reads is None or "id" in earlier.writes:
             return False
@@ -275,7 +275,7 @@ class Footprint:
         )
         return only_edits and not earlier.can_remove(self)
 
-    def _overrules(self, earlier: "Footprint") -> bool:
+    def _overrules(self, earlier: Footprint) -> bool:
         """Return whether this is a cancellation that passes an earlier retry or undo.
 
         That operation may be meant to take jobs out of the cancellation's search. It then keeps its
@@ -289,14 +289,14 @@ class Footprint:
             return True
         return self.is_confirmed and (self.holds_jobs or not earlier._can_move_out_of(self))
 
-    def _can_move_out_of(self, other: "Footprint") -> bool:
+    def _can_move_out_of(self, other: Footprint) -> bool:
         """Return whether a new queue or priority can take a job out of the other's selection."""
         return any(
             other._reads(column) or other._may_refuse(column, self.writes[column])
             for column in self.writes.keys() & {"queue", "priority"}
         )
 
-    def _admitting(self, other: "Footprint") -> frozenset[str]:
+    def _admitting(self, other: Footprint) -> frozenset[str]:
         """Return the changed columns that can bring a job into the other's selection."""
         for column, new in self.writes.items():
             if new is not None and column in other.wants and not new & other.wants[column]:
@@ -307,14 +307,14 @@ class Footprint:
             if other._reads(column) or other._may_refuse(column, self.wants.get(column))
         )
 
-    def can_remove(self, other: "Footprint") -> bool:
+    def can_remove(self, other: Footprint) -> bool:
         """Return whether the change can take a job out of the other's selection."""
         return self._can_change_jobs_of(other) and any(
             other._reads(column) or other._may_refuse(column, new)
             for column, new in self.writes.items()
         )
 
-    def can_take_from(self, other: "Footprint") -> bool:
+    def can_take_from(self, other: Footprint) -> bool:
         """Return whether a job can leave the other's selection by this change, and still start.
 
         A hold follows a search, so it doesn't cover such a job any longer.
@@ -325,13 +325,13 @@ class Footprint:
         still_waiting = replace(self, writes={**self.writes, "state": waiting})
         return bool(waiting) and still_waiting.can_remove(other)
 
-    def _can_change_jobs_of(self, other: "Footprint") -> bool:
+    def _can_change_jobs_of(self, other: Footprint) -> bool:
         shared = self.wants.keys() & other.wants.keys()
         return "id" not in self.writes and all(
             self.wants[column] & other.wants[column] for column in shared
         )
 
-    def _is_apart(self, other: "Footprint") -> bool:
+    def _is_apart(self, other: Footprint) -> bool:
         """Return whether a column proves that no job belongs to both, before or after."""
         for column in self.wants.keys() & other.wants.keys():
             new = [side.writes.get(column, frozenset()) for side in (self, other)]

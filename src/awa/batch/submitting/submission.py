@@ -91,7 +91,7 @@ class SubmitParams(TypedDict):
 
 async def submission_of(
     conn: Connection, op_kind: str, filter: Any, spec: Any, options: Options
-) -> "Submission":
+) -> Submission:
     """Check a request. Raises `ValidationError`."""
     operation = ParsedOperation.parse(op_kind, filter, spec)
     if operation.filter.is_empty() and not options.get("allow_all"):
@@ -116,7 +116,7 @@ class Submission:
     why: str | None = None
     """The reason for an approval that a continuation has inherited."""
 
-    async def count(self, conn: Connection, recorded: "Recorded | None" = None) -> tuple[int, int]:
+    async def count(self, conn: Connection, recorded: Recorded | None = None) -> tuple[int, int]:
         """Return the number of jobs, and of the descendants that change with them.
 
         These are the jobs that match now, unless `recorded` has confirmed ones.
@@ -198,7 +198,7 @@ class Submission:
     async def _under_policy(
         self,
         conn: Connection,
-        insert: Callable[[Connection], Awaitable["Recorded | None"]],
+        insert: Callable[[Connection], Awaitable[Recorded | None]],
         why: str | None,
     ) -> UUID | None:
         """Insert the operation, and decide in the same transaction whether it needs an approval."""
@@ -214,19 +214,19 @@ class Submission:
                 await self._complete_hold(conn, recorded)
         return None if recorded is None else recorded.id
 
-    async def _apply_policy(self, conn: Connection, recorded: "Recorded", why: str | None) -> None:
+    async def _apply_policy(self, conn: Connection, recorded: Recorded, why: str | None) -> None:
         jobs = await self.candidates.narrowed(conn)
         why = why or await self._reason_with_others(conn, recorded)
         await apply_policy(conn, recorded.id, self.subject, jobs, stored=recorded.counts, why=why)
 
-    async def _complete_hold(self, conn: Connection, recorded: "Recorded") -> None:
+    async def _complete_hold(self, conn: Connection, recorded: Recorded) -> None:
         """Confirm the jobs that workers may have prefetched, and give a hold by ids its jobs."""
         if recorded.counts and (claimed := recorded.counts[0].get("claimed")):
             params = {"operation": recorded.id, "ids": claimed}
             await run.count(conn, "submitting/confirm_claimed", params)
         await holding.at_submission(conn, recorded.id, self.subject.filter, self._max_ms)
 
-    async def _reason_with_others(self, conn: Connection, recorded: "Recorded") -> str | None:
+    async def _reason_with_others(self, conn: Connection, recorded: Recorded) -> str | None:
         """Return why it needs an approval, if its command submits other operations, too."""
         if not approval.other_jobs.get():
             return None
@@ -234,7 +234,7 @@ class Submission:
         jobs = min(jobs, self.params["max_jobs"] or jobs)
         return await approval.reason_for(conn, self.for_policy, jobs + descendants)
 
-    async def _insert_without_plan(self, conn: Connection) -> "Recorded | None":
+    async def _insert_without_plan(self, conn: Connection) -> Recorded | None:
         """Insert the operation. Its jobs are stored only if it selects among given ids."""
         recorded = await self._insert_row(conn)
         if recorded is None or self.candidates.among is None:
@@ -243,7 +243,7 @@ class Submission:
             jobs = await self.candidates.narrowed(conn)
             return replace(recorded, counts=await self._confirm(conn, recorded, jobs))
 
-    async def insert_and_check_plan(self, conn: Connection, plan_token: str) -> "Recorded | None":
+    async def insert_and_check_plan(self, conn: Connection, plan_token: str) -> Recorded | None:
         """Insert the operation with the jobs of its plan, unless that has expired or drifted."""
         planned, now = await plan.unsealed(conn, plan_token, self.subject)
         async with self._reading(conn):
@@ -255,9 +255,7 @@ class Submission:
             self._check_drift(planned, counts, count)
         return replace(recorded, counts=counts)
 
-    async def _insert_with_checked_plan(
-        self, conn: Connection, plan_token: str
-    ) -> "Recorded | None":
+    async def _insert_with_checked_plan(self, conn: Connection, plan_token: str) -> Recorded | None:
         """Insert the operation with the jobs of its plan."""
         planned, _ = await plan.unsealed(conn, plan_token, self.subject)
         async with self._reading(conn):
@@ -266,7 +264,7 @@ class Submission:
             counts, _ = await self._bind(conn, recorded, planned)
         return replace(recorded, counts=counts)
 
-    async def _insert_row(self, conn: Connection) -> "Recorded | None":
+    async def _insert_row(self, conn: Connection) -> Recorded | None:
         """Return the new operation, or None if its idempotency key was used before."""
         row = await run.row(conn, "submitting/submit", self.params)
         return None if row is None else Recorded(row["id"], row["hold_jobs"])
@@ -282,7 +280,7 @@ class Submission:
             raise PlanDrifted.of(drift)
 
     async def _bind(
-        self, conn: Connection, recorded: "Recorded", planned: Plan
+        self, conn: Connection, recorded: Recorded, planned: Plan
     ) -> tuple[list[Row], Count]:
         """Store which jobs of its plan an operation may change, and return their counts."""
         subject = self.subject
@@ -308,7 +306,7 @@ class Submission:
         return counts, replace(count_of(counts)[0], skipped=skipped)
 
     async def _confirm(
-        self, conn: Connection, recorded: "Recorded", jobs: Candidates, bound: Bound | None = None
+        self, conn: Connection, recorded: Recorded, jobs: Candidates, bound: Bound | None = None
     ) -> list[Row]:
         subject = self.subject
         claimed = None

@@ -4,7 +4,7 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable
 from time import monotonic
-from typing import Final, TypeVar
+from typing import Final
 
 from psycopg_pool import PoolClosed
 
@@ -12,8 +12,6 @@ from awa.core.db.errors import is_lost_connection, is_read_only, lacks_credentia
 from awa.core.engine.observing import metrics
 from awa.core.errors import DatabaseError
 from awa.core.support.waiting import Backoff
-
-T = TypeVar("T")
 
 RETRY_FIRST_S: Final = 0.1
 RETRY_LONGEST_S: Final = 2.0
@@ -27,7 +25,7 @@ def is_outage(error: DatabaseError) -> bool:
     return is_silent or is_lost_connection(error) or is_read_only(error)
 
 
-async def outlasting(call: Callable[[], Awaitable[T]], until_s: float = math.inf) -> T:
+async def outlasting[T](call: Callable[[], Awaitable[T]], until_s: float = math.inf) -> T:
     """Repeat a call until its database responds. At the time `until_s`, raise its last error."""
     pause = Backoff(RETRY_FIRST_S, RETRY_LONGEST_S)
     while True:

@@ -26,7 +26,7 @@ async def sentences(target: Target, operation: Operation) -> list[str]:
         return []
     try:
         report = await service.unmatched(target, operation["id"])
-    except (Conflict, Forbidden):  # it ended before its scan, or the values are erased or hidden
+    except Conflict, Forbidden:  # it ended before its scan, or the values are erased or hidden
         return []
     missed = coded(Code.UNMATCHED_VALUES, list_words.summary(JobFilter(), report))
     if unchanged := (operation["total_matched"] or 0) - operation["processed"]:

@@ -1,7 +1,5 @@
 """Run Awa's worker as the last step of `celery worker`, or of the worker that a test starts."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading

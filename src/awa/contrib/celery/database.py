@@ -1,14 +1,12 @@
 """The database of a broker or backend URL, and the transaction that a publish belongs to."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cache, partial
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from psycopg.conninfo import conninfo_to_dict
 from psycopg.pq import TransactionStatus
@@ -27,8 +25,6 @@ from awa.core.errors import AwaError, invalid_field, no_database
 from awa.core.settings import Settings
 from awa.core.tasks.prepare import NewJob
 from awa.toolkit.connector import Connector
-
-T = TypeVar("T")
 
 SCHEME: Final = "awa"
 # The header of a chord is published in sets of this many jobs.
@@ -119,7 +115,7 @@ class Database:
         if callable(url) and "django.test" in sys.modules:
             _disconnect_before_drop()
 
-    def call(self, work: Callable[[Connection], Awaitable[T]]) -> T:
+    def call[T](self, work: Callable[[Connection], Awaitable[T]]) -> T:
         """Run statements outside of the application's transaction."""
 
         async def borrow() -> T:

@@ -8,8 +8,6 @@ To *join* a complete chord is to publish its body or report its failure. A last 
 publishes the body itself, in the context that its hooks have set up. A job does everything else.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext

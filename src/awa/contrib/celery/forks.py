@@ -4,8 +4,6 @@ A worker has threads and connections, so it doesn't fork for each process. It fo
 before it takes jobs, and the template forks the keepers of Awa's process pool.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os
@@ -41,7 +39,7 @@ class Keeper(NamedTuple):
         """Return the exit code, which is lost if the template has died."""
         try:
             return int(await self.status.readline())
-        except (ValueError, ConnectionError):
+        except ValueError, ConnectionError:
             return -signal.SIGKILL
         finally:
             self.stdin.close()

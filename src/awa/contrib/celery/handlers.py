@@ -4,8 +4,6 @@ Each Celery task is an async task of Awa. Its handler decides whether the task s
 the pool, and ends the attempt with the effects that the task has recorded.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping

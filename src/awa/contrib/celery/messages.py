@@ -4,8 +4,6 @@ A job stores the call's arguments under the names of the task's parameters. The 
 goes into its metadata under `celery`, except for headers that have their default value.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """The checks of a claimed task before it starts: lost workers, revocations, breakers, rates."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from itertools import takewhile

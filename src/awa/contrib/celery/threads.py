@@ -1,7 +1,5 @@
 """Celery's pools `threads` and `solo`, which run tasks in the worker's own process."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Awaitable, Callable
@@ -9,11 +7,9 @@ from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from queue import SimpleQueue
-from typing import Any, TypeVar
+from typing import Any
 
 from awa.core.tasks.scopes import application_code, prepare_thread
-
-T = TypeVar("T")
 
 
 class ThreadPool:
@@ -25,7 +21,9 @@ class ThreadPool:
         self._busy = 0
         self._threads = int(is_served)
 
-    async def run(self, function: Callable[[], T], on_begin: Callable[[], Awaitable[object]]) -> T:
+    async def run[T](
+        self, function: Callable[[], T], on_begin: Callable[[], Awaitable[object]]
+    ) -> T:
         """Wait for a thread, await `on_begin`, and call the function, which can't be cancelled."""
         await self._free.acquire()
         try:
@@ -73,7 +71,7 @@ class ThreadPool:
             ended.set_result(outcome)
 
 
-def in_scopes(function: Callable[[], T]) -> T:
+def in_scopes[T](function: Callable[[], T]) -> T:
     """Call a task, and let frameworks clean up in its thread before the next task gets it."""
     prepare_thread()
     with application_code():

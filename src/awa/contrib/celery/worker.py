@@ -1,7 +1,5 @@
 """The client whose worker runs a Celery application."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -4,12 +4,10 @@ They call the same functions as the console instead of the ORM, whose counts and
 the whole backlog.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import closing
 from datetime import UTC, datetime
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import urlencode
 from uuid import uuid4
 
@@ -47,8 +45,6 @@ from awa.jobs import wait_reasons
 from awa.queues import read as queues
 from awa.queues import service
 from awa.toolkit.portal import Portal
-
-T = TypeVar("T")
 
 OPERATIONS_MAX_ROWS: Final = 5
 _STATES: Final = ("available", "scheduled", "retryable", "running", "failed")
@@ -310,7 +306,7 @@ def _mask() -> Mask:
     return Mask.of(Settings.from_env().masked_keys)
 
 
-def _run(function: Callable[..., Awaitable[T]], *args: Any, **kwargs: Any) -> T:
+def _run[T](function: Callable[..., Awaitable[T]], *args: Any, **kwargs: Any) -> T:
     """Call a function with a connection to the database of the first Awa backend."""
     if hasattr(settings, "TASKS"):
         from awa.contrib.django.clients import backends, connection_string

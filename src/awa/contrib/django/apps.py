@@ -1,7 +1,5 @@
 """The Django app. `manage.py migrate` also migrates Awa's schema, including test databases."""
 
-from __future__ import annotations
-
 import os
 import sys
 from functools import partial

@@ -11,12 +11,10 @@ OPTIONS can contain `database` (an alias of DATABASES, by default "default"), an
 (by default 25), `backoff` and `task_timeout` of tasks that don't set their own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from datetime import datetime, timedelta
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
@@ -50,8 +48,6 @@ from awa.core.outcome import Backoff, DelayOf, check_backoff
 from awa.core.tasks.prepare import Draft
 from awa.core.units.numbers import whole_number
 
-T = TypeVar("T")
-
 OPTIONS: Final = frozenset({"backoff", "database", "max_attempts", "task_timeout"})
 
 # The paths of the tasks that this process has defined, because Django has no list of them.
@@ -74,7 +70,7 @@ class AwaTask(Task):
         check_task_timeout(self.timeout, field="timeout")
 
 
-def retries(
+def retries[T](
     *,
     max_attempts: int | None = None,
     backoff: Backoff | None = None,

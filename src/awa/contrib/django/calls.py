@@ -1,7 +1,5 @@
 """Call Django's tasks, with their signals and results."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -47,7 +45,7 @@ def published(backends: Sequence[AwaBackend], known_kinds: set[str]) -> Iterator
     for path in task_paths - known_kinds:
         try:
             task = find_task(path)
-        except (ImportError, TerminalError):  # its jobs report that
+        except ImportError, TerminalError:  # its jobs report that
             continue
         if backend := by_alias.get(task.backend):
             yield replace(task_at(path), defaults=backend.job_options(task))

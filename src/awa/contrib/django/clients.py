@@ -1,7 +1,5 @@
 """Clients for Django's databases."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
@@ -9,7 +7,7 @@ from contextlib import AbstractAsyncContextManager, nullcontext
 from contextvars import ContextVar
 from functools import partial, wraps
 from types import SimpleNamespace
-from typing import Any, Concatenate, Final, ParamSpec, TypeVar, cast
+from typing import Any, Concatenate, Final, cast
 
 from asgiref.sync import sync_to_async
 from django.apps import apps
@@ -41,9 +39,6 @@ from awa.toolkit.connector import Connector, Scope
 
 __all__ = ["DjangoClient", "backends", "connection_string", "main_database", "make_client"]
 
-P = ParamSpec("P")
-T = TypeVar("T")
-F = TypeVar("F", bound=Callable[..., Any])
 
 _ID: Final = re.compile(r"[0-9]{1,19}")
 
@@ -79,10 +74,10 @@ class _Connector(Connector):
             return nullcontext(cast("Connection", _Connection(self.alias)))
         return super().connection()
 
-    def call(self, work: Coroutine[Any, Any, T], scope: Scope) -> Awaitable[T]:
+    def call[T](self, work: Coroutine[Any, Any, T], scope: Scope) -> Awaitable[T]:
         return sync_to_async(self.call_sync)(work, scope)
 
-    def call_sync(self, work: Coroutine[Any, Any, T], scope: Scope) -> T:
+    def call_sync[T](self, work: Coroutine[Any, Any, T], scope: Scope) -> T:
         token = _in_call.set(self)
         try:
             return at_once(work if scope == "plain" else self._in_transaction(work, scope))
@@ -90,7 +85,7 @@ class _Connector(Connector):
             _in_call.reset(token)
             work.close()
 
-    async def _in_transaction(self, work: Awaitable[T], scope: Scope) -> T:
+    async def _in_transaction[T](self, work: Awaitable[T], scope: Scope) -> T:
         async with _Connection(self.alias).transaction():
             result = await work
             if scope == "read":  # its settings would last until the application commits
@@ -98,7 +93,7 @@ class _Connector(Connector):
         return result
 
 
-def _taking_text_ids(method: F) -> F:
+def _taking_text_ids[F: Callable[..., Any]](method: F) -> F:
     """Let a method whose first parameter is a job take the id of a TaskResult, which is text."""
     name = list(inspect.signature(method).parameters)[1]
     if name not in ("job", "job_id"):
@@ -117,7 +112,7 @@ def _as_id(job: object) -> object:
     return int(job) if isinstance(job, str) and _ID.fullmatch(job) else job
 
 
-def _for_views(
+def _for_views[**P, T](
     method: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]], scope: Scope = "plain"
 ) -> tuple[
     Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]],

@@ -3,8 +3,6 @@
 This covers the thread that a job has for itself. `connection_users` covers all other threads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Convert jobs to Django's TaskResult, and find the task of a kind."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
@@ -22,10 +20,10 @@ from awa.contrib.django.library import (
     task_backends,
 )
 from awa.core.arguments.positions import take_later, take_leading
-from awa.core.arguments.wrappers import signature_of
 from awa.core.job import Job
 from awa.core.outcome import TerminalError
 from awa.core.states import JobState
+from awa.core.support.annotations import signature_of
 
 UNKNOWN_WORKER: Final = "unknown"
 

@@ -4,8 +4,6 @@ Django selects the test databases in the memory of the test's process. A new pro
 settings again, and so finds the real ones.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable

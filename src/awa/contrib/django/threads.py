@@ -5,8 +5,6 @@ calls of tasks that outlive a job. So this module uses asgiref's variables. If a
 all jobs share asgiref's default thread.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

@@ -4,8 +4,6 @@ Settings can depend on the command line and the environment, and a test may have
 memory. So a new process runs this module, and loads them as a worker process does.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -7,6 +7,8 @@ reaches the console's port can send headers, so only the signed content of that 
 fetched. `users.py` turns its claims into a name and a role. See docs/reference/sign-on.md.
 """
 
+from __future__ import annotations
+
 from functools import lru_cache
 from importlib.util import find_spec
 from typing import TYPE_CHECKING
@@ -24,7 +26,7 @@ __all__ = ["authenticate"]
 
 
 @lru_cache(maxsize=1)
-def _verifier_for(variables: Variables) -> "Verifier":
+def _verifier_for(variables: Variables) -> Verifier:
     """Return the verifier without contacting the provider, which may be down at the start."""
     if not (find_spec("jwt") and find_spec("cryptography")):
         raise AwaError("single sign-on needs PyJWT and cryptography", hint=install_hint("oidc"))
@@ -33,7 +35,7 @@ def _verifier_for(variables: Variables) -> "Verifier":
     return Verifier(parse_settings(variables))
 
 
-def _verifier() -> "Verifier":
+def _verifier() -> Verifier:
     return _verifier_for(read_variables())
 
 

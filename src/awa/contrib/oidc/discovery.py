@@ -87,6 +87,6 @@ def _signing_key(entry: object) -> jwt.PyJWK | None:
         return None
     try:
         key = jwt.PyJWK(entry)
-    except (jwt.PyJWTError, KeyError, NotImplementedError, TypeError, ValueError):
+    except jwt.PyJWTError, KeyError, NotImplementedError, TypeError, ValueError:
         return None
     return key if key.algorithm_name in ALGORITHMS else None

@@ -1,7 +1,5 @@
 """Write the arguments of a call as JSON, and find out what a worker will read."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Generator, Mapping
 from contextlib import suppress
@@ -15,6 +13,7 @@ from typing import (
     NewType,
     NotRequired,
     TypeAlias,
+    TypedDict,
     Union,
     cast,
     get_args,
@@ -23,7 +22,6 @@ from typing import (
 
 import pydantic
 from pydantic_core import from_json, to_json
-from typing_extensions import TypedDict
 
 from awa.core.arguments import changed_values
 from awa.core.arguments.changed_values import are_equal, is_plain

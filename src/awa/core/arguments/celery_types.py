@@ -5,8 +5,6 @@ the arguments: a name for a value, an object for some keys or positions, and a l
 for all items of a list.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import date, datetime, time
 from decimal import Decimal
@@ -54,7 +52,7 @@ def with_types(value: Any, shape: Any, path: str = "args") -> Any:
     if isinstance(shape, str):
         try:
             return _PARSERS[shape](str(value))
-        except (ValueError, ArithmeticError):
+        except ValueError, ArithmeticError:
             pass  # the error would show the value, which may be masked
         raise invalid_field(path, f"must be a {shape}, as it was when the task was published")
     if isinstance(value, list):

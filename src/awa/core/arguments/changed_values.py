@@ -14,7 +14,7 @@ from decimal import Decimal
 from enum import Enum
 from functools import cache
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from uuid import UUID
 
 import orjson
@@ -33,7 +33,6 @@ else:
     decorators_of = lazy.name("awa.core.arguments.decorators", "decorators_of")
     pydantic = lazy.module("pydantic")
 
-T = TypeVar("T")
 
 # A fragment is JSON already, such as a long integer from a file.
 PLAIN: Final = frozenset({str, int, float, bool, type(None), list, dict, orjson.Fragment})
@@ -66,7 +65,7 @@ class Change(NamedTuple):
     annotation: str = ""  # that would keep the value; it stands for `{}` in the remedy
 
 
-def per_class(function: Callable[[type[Any]], T]) -> Callable[[type[Any]], T]:
+def per_class[T](function: Callable[[type[Any]], T]) -> Callable[[type[Any]], T]:
     """Cache a function of a class. mypy doesn't accept classes as arguments of `cache`."""
     return cache(function)  # type: ignore[return-value]
 
@@ -139,7 +138,7 @@ def are_equal(original: object, read: object) -> bool:
     """
     try:
         return bool(original == read)
-    except (TypeError, ValueError, RuntimeError, AttributeError):
+    except TypeError, ValueError, RuntimeError, AttributeError:
         return False
 
 
@@ -410,7 +409,7 @@ def _is_different(original: Any, read: Any) -> bool:
         return False
     try:
         return bool(original != read)
-    except (TypeError, ValueError, RuntimeError):  # arrays have no truth value
+    except TypeError, ValueError, RuntimeError:  # arrays have no truth value
         return False
 
 

@@ -4,8 +4,6 @@ If a version of pydantic stores them differently, each class counts as having al
 takes its slower paths, and leaves the checks of fields to pydantic.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple
 
 _KINDS: Final = (

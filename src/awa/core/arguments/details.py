@@ -6,8 +6,6 @@ numbers, and its `parts`.
 A node that is read as a whole may have the keys that are `omitted` from its JSON; see unset.py.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import sys
 from collections import deque

@@ -3,8 +3,6 @@
 A place is a path such as `lines.0.price`, and empty for the whole value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial

@@ -4,8 +4,6 @@ The search follows pydantic's schema of the type. It stops at a validator that g
 because that may read any key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cached_property
 from typing import Any, Final, NamedTuple, TypeAlias

@@ -30,6 +30,7 @@ from awa.core.arguments.changed_values import (
     required_exclusions,
 )
 from awa.core.errors import FieldProblem, ValidationError
+from awa.core.support.annotations import annotations_of
 
 if TYPE_CHECKING:
     import pydantic
@@ -106,7 +107,7 @@ def _as_annotated(args: Any) -> bytes | None:
     try:
         text = _adapter(type(args)).dump_json(args, by_alias=True, warnings=False)
         json.refuse_not_finite(args)
-    except (TypeError, ValueError, NameError, pydantic.PydanticUserError):
+    except TypeError, ValueError, NameError, pydantic.PydanticUserError:
         return None
     return call_json.with_sorted_sets(fields, text)
 
@@ -181,7 +182,7 @@ def _changes(
         decode = decoder(handler_type or (dict if is_mapping else type(args)))
         keys = shape.get("omitted")
         read = unset.read_without(keys, text, decode, encode) if keys else decode(text)
-    except (pydantic.PydanticUserError, NameError):
+    except pydantic.PydanticUserError, NameError:
         # Only the worker may be able to resolve the types.
         return
     except Exception as problem:  # also from the application's validators, which ran before
@@ -228,8 +229,7 @@ def decoder(args_type: type[Any]) -> Callable[[bytes | str], Any]:
     try:
         adapter = schemas.adapter_of(args_type)
     except pydantic.PydanticUserError:
-        # Before Python 3.12, pydantic doesn't support typing.TypedDict, so the values stay plain
-        # JSON.
+        # A field has a type that pydantic doesn't know, so the values stay plain JSON.
         return json.loads
     if issubclass(args_type, pydantic.BaseModel) and not schemas.has_iterable(adapter):
         return args_type.model_validate_json
@@ -246,7 +246,7 @@ def known_keys_of(args_type: type[Any]) -> known_keys.KnownKeys | None:
     except pydantic.PydanticUserError:  # see `decoder`
         if not is_typeddict(args_type):
             return None
-        fields = {name: {"schema": {"type": "any"}} for name in args_type.__annotations__}
+        fields = {name: {"schema": {"type": "any"}} for name in annotations_of(args_type)}
         return known_keys.KnownKeys({"type": "typed-dict", "fields": fields})
 
 
@@ -257,7 +257,7 @@ def may_be_partial(args_type: type[Any]) -> bool:
         return False
     try:
         return schemas.may_be_partial(schemas.adapter_of(args_type))
-    except (pydantic.PydanticUserError, NameError):  # only the worker may know the types
+    except pydantic.PydanticUserError, NameError:  # only the worker may know the types
         return False
 
 

@@ -7,8 +7,6 @@ Inside models, this needs the private parameter `_use_prebuilt`. If a version re
 of models may stay iterators.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime
 from typing import Any, Final, NewType

@@ -36,7 +36,6 @@ from typing import (
     Final,
     NotRequired,
     TypeAlias,
-    TypeVar,
     get_args,
     get_origin,
     get_type_hints,
@@ -45,9 +44,10 @@ from typing import (
 from awa.core import lazy
 from awa.core.arguments.changed_values import ZONE_LOST, are_equal, named_changes, refuse_changes
 from awa.core.arguments.type_hints import is_basic, is_job, is_untyped, locals_of_caller
-from awa.core.arguments.wrappers import POSITIONAL, VARIADIC, layers, signature_of, wrapping
+from awa.core.arguments.wrappers import POSITIONAL, VARIADIC, layers, wrapping
 from awa.core.errors import ValidationError, invalid_field, invalid_fields
 from awa.core.job import Job
+from awa.core.support.annotations import signature_of
 
 if TYPE_CHECKING:
     import pydantic
@@ -72,7 +72,6 @@ else:
     may_be_partial = lazy.name("awa.core.arguments.schemas", "may_be_partial")
     check_of = lazy.name("awa.core.arguments.stable_types", "check_of")
 
-A = TypeVar("A")
 
 SHAPE_KEY: Final = "_awa_call"
 # A shape has only the keys that its call needs:
@@ -89,7 +88,7 @@ _NAMED: Final = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
 _EXACT_MAX_BYTES: Final = 8192  # leaves room for the application's metadata
 
 
-def read_stored(
+def read_stored[A](
     decode: Callable[[bytes | str], A],
     write: Callable[[A], bytes],
     text: bytes | str,
@@ -102,7 +101,7 @@ def read_stored(
     return decode(text)
 
 
-def restore_details(args: A, metadata: Mapping[str, Any]) -> A:
+def restore_details[A](args: A, metadata: Mapping[str, Any]) -> A:
     """Return the argument object of a job with what its JSON leaves out."""
     shape = metadata.get(SHAPE_KEY)
     return restore(args, shape.get("details")) if isinstance(shape, dict) else args

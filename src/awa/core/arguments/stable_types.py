@@ -5,8 +5,6 @@ checks take one field of all jobs at once, mostly without a loop in Python. If o
 `changed_values` compares the values.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Sequence
 from datetime import UTC, date, datetime, timedelta
@@ -150,7 +148,7 @@ def _hints_of(kind: type[Any]) -> dict[str, Any] | None:
         return None
     try:
         hints = get_type_hints(kind, include_extras=True)
-    except (NameError, AttributeError, TypeError):  # only a worker has to resolve them
+    except NameError, AttributeError, TypeError:  # only a worker has to resolve them
         return None
     return {field.name: hints[field.name] for field in declared}
 

@@ -12,13 +12,11 @@ A model with `extra="forbid"` rejects the keys of its own `@computed_field`s. Th
 are left out too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from itertools import chain, combinations, islice
-from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Final, NamedTuple, TypeAlias
 
 import pydantic
 from pydantic_core import from_json, to_json
@@ -29,9 +27,8 @@ from awa.core.arguments.factories import is_computed
 from awa.core.arguments.schemas import nodes_of
 from awa.core.json import has_nul
 
-A = TypeVar("A")
 Keys: TypeAlias = dict[str, Any]
-Read: TypeAlias = Callable[[bytes | str], A]
+type Read[A] = Callable[[bytes | str], A]
 _Path: TypeAlias = tuple[str, ...]
 # By the path of each unset field in the JSON: whether its default is computed.
 _Defaults: TypeAlias = dict[_Path, bool]
@@ -246,7 +243,7 @@ def without_constant_defaults(value: object, document: Any) -> Any:
     return _without(document, _keys_except((), dict(_unset_defaults(value, document, ()))))
 
 
-def read_without(
+def read_without[A](
     keys: Keys,
     text: bytes | str,
     read: Read[A],
@@ -266,7 +263,7 @@ def read_without(
         raise problem from None
 
 
-def _read_without(
+def _read_without[A](
     keys: Keys, stored: Any, read: Read[A], write: Callable[[A], bytes], forbidden: Container[str]
 ) -> A:
     value = read(to_json(_without(stored, keys)))

@@ -4,11 +4,8 @@
 supplies some of them itself. Only its source code shows what it does with a call.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
-import sys
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
@@ -21,6 +18,7 @@ from typing import Any, Final
 
 from awa.core.arguments.type_hints import is_untyped
 from awa.core.errors import invalid_field
+from awa.core.support.annotations import signature_of
 
 LAYERS_MAX: Final = 100
 POSITIONAL: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
@@ -29,15 +27,6 @@ _METHOD_HINT: Final = (
     "make it a function without `self`, or register the method of an object: "
     "client.task(mailer.send)"
 )
-
-
-def signature_of(function: Callable[..., Any], **options: Any) -> Signature:
-    """Return a signature, also if its annotations name something that isn't defined yet."""
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        options["annotation_format"] = Format.FORWARDREF
-    return inspect.signature(function, **options)
 
 
 def layers(function: Any) -> list[Any]:
@@ -264,7 +253,7 @@ def _use_of_arguments(code: CodeType) -> _Use:
     """Read the source of a wrapper. Without it, assume that the wrapper may do anything."""
     try:
         tree = ast.parse(dedent(inspect.getsource(code))).body[0]
-    except (OSError, SyntaxError):
+    except OSError, SyntaxError:
         tree = None
     if not isinstance(tree, ast.FunctionDef | ast.AsyncFunctionDef):
         return _Use(adds_unnamed=True, keywords={c for c in code.co_consts if isinstance(c, str)})

@@ -4,8 +4,6 @@ psycopg writes arrays element by element in Python, which costs more than the re
 insert. These functions pack them in one pass. Use them with `%(name)b`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ slow, and leave them running on the server. So a new connection asks the server 
 kernel already knows when a socket was last used, so statements do no extra work.
 """
 
-from __future__ import annotations
-
 import asyncio
 import select
 import socket

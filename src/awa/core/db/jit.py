@@ -82,7 +82,7 @@ class _WithoutJit:
 
     connection: psycopg.AsyncConnection[Any]
 
-    def _maybe_prepare_gen(self, query: Any, **options: Any) -> Generator[Any, Any, None]:
+    def _maybe_prepare_gen(self, query: Any, **options: Any) -> Generator[Any, Any]:
         conn = self.connection
         steps = super()._maybe_prepare_gen(query, **options)  # type: ignore[misc]
         if conn._pipeline is not None:  # the application's

@@ -9,13 +9,11 @@ psycopg doesn't document `wait`. If it stops calling it, or uses other values, n
 
 from collections.abc import Generator
 from selectors import EVENT_READ
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import psycopg
 
 from awa.core.db.dead_connections import has_input
-
-T = TypeVar("T")
 
 # Other tasks get their turn after this many reads.
 READS_MAX: Final = 32
@@ -24,12 +22,12 @@ READS_MAX: Final = 32
 class EagerConnection(psycopg.AsyncConnection[Any]):
     """A connection that goes on reading while the socket has data."""
 
-    async def wait(self, gen: Generator[Any, Any, T], *args: Any, **options: Any) -> T:
+    async def wait[T](self, gen: Generator[Any, Any, T], *args: Any, **options: Any) -> T:
         """Run the steps of a statement."""
         return await super().wait(_reading_on(gen, self), *args, **options)
 
 
-def _reading_on(steps: Generator[Any, Any, T], conn: EagerConnection) -> Generator[Any, Any, T]:
+def _reading_on[T](steps: Generator[Any, Any, T], conn: EagerConnection) -> Generator[Any, Any, T]:
     """Pass on what psycopg's steps wait for, unless it is input that has already arrived."""
     try:
         event = next(steps)

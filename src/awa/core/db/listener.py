@@ -5,8 +5,6 @@ pooler. So this connection is opened outside of the pool. Nothing depends on it:
 while it is down. Between calls the event loop watches the socket.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
@@ -81,7 +79,7 @@ class Listener:
                 # The ping waits for a running call, so the limit also ends one that hangs.
                 with response_limit(self._connection):
                     await self.execute("db/now")
-            except (AwaError, psycopg.Error):
+            except AwaError, psycopg.Error:
                 self.lost.set()
 
     async def execute(

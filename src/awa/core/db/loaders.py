@@ -4,8 +4,6 @@ Other programs can store values that Python can't represent. One of them must no
 result unreadable, so it is replaced by something similar and marked as `Inexact`.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ Connections are in autocommit mode and depend on no session state. Each one find
 has a session to itself: a pooler gives the driver another process id than the server's, or none.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import math
@@ -195,15 +193,8 @@ class connection:  # noqa: N801 (every job uses it, and a class is faster than a
         self._pool, self._timeout_s = pool, timeout_s
 
     async def __aenter__(self) -> psycopg.AsyncConnection[Any]:
-        task = asyncio.current_task()
-        requests = task.cancelling() if task is not None else 0
         with mapped_errors():
             self._conn, self._threshold = await _borrow(self._pool, self._timeout_s)
-        # Before Python 3.12, `asyncio.wait_for` can lose a cancellation that arrives together with
-        # the connection.
-        if task is not None and task.cancelling() > requests:
-            await _give_back(self._pool, self._conn, self._threshold)
-            raise asyncio.CancelledError
         self._outbox = forwarding.outboxes.get(self._conn) or forwarding.Outbox()
         self._outbox.is_open = True
         return traced_if_wanted(self._conn)

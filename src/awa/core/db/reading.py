@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from psycopg import AsyncConnection, sql
 
@@ -13,11 +13,9 @@ from awa.core.db.errors import sqlstate
 from awa.core.db.run import Connection, Params, Row
 from awa.core.errors import AwaError, TooSlow
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True, slots=True)
-class Query(Generic[T]):
+class Query[T]:
     """A statement with its parameters, and a function that converts its rows."""
 
     source: str | sql.Composable
@@ -30,7 +28,7 @@ class Query(Generic[T]):
         return run.statement(self.source) if isinstance(self.source, str) else self.source
 
 
-async def run_query(conn: Connection, query: Query[T]) -> T:
+async def run_query[T](conn: Connection, query: Query[T]) -> T:
     """Return the result of one query."""
     return query.convert(await run.rows_of(conn, query.statement, query.params))
 

@@ -5,8 +5,6 @@ calls go to the front of the pool's line. If heartbeats are late because it is s
 replaces all connections of the process.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager

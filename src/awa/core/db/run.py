@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 from weakref import WeakSet
 
 import psycopg
@@ -13,7 +13,6 @@ from psycopg.rows import AsyncRowFactory, dict_row, tuple_row
 from awa.core.db import catalog, jit, prepared
 from awa.core.db.errors import mapped_errors, mapped_own_errors
 
-T = TypeVar("T")
 Connection = psycopg.AsyncConnection[Any]
 Borrow = Callable[[], AbstractAsyncContextManager[Connection]]
 Row = dict[str, Any]
@@ -36,7 +35,7 @@ def _transaction(conn: Connection) -> AbstractAsyncContextManager[object]:
     return conn.transaction() if alone else nullcontext()
 
 
-def new_cursor(
+def new_cursor[T](
     conn: Connection, statement: object, row_factory: AsyncRowFactory[T], *, binary: bool = False
 ) -> psycopg.AsyncCursor[T]:
     """Return a cursor for this statement, with which the server doesn't compile its plan."""

@@ -9,7 +9,7 @@ import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager
 from time import monotonic
-from typing import Final, TypeVar
+from typing import Final
 
 import psycopg
 from psycopg.errors import DeadlockDetected, LockNotAvailable
@@ -19,8 +19,6 @@ from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError, DatabaseError
 from awa.core.logs import Log
 from awa.core.support.waiting import Backoff, end_tasks
-
-T = TypeVar("T")
 
 LOCK_WAIT_FIRST_MS: Final = 200
 # With the migration itself, this wait keeps an enqueue below a second.
@@ -40,7 +38,7 @@ _ALTERED = re.compile(r"\b(?:TABLE|EXISTS|ONLY|ON|REFERENCES)\s+awa\.(\w+)")
 log = Log("awa")
 
 
-async def patiently(conn: Connection, attempt: Callable[[int], Awaitable[T]]) -> T:
+async def patiently[T](conn: Connection, attempt: Callable[[int], Awaitable[T]]) -> T:
     """Repeat a transaction until it gets its locks. It receives its lock timeout in milliseconds.
 
     The timeout grows only while the transactions in the way are short, and exceeds

@@ -1,7 +1,5 @@
 """Replace the connections of a pool whose statements get no response, and aren't running."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Opens the connections of one pool, and knows why the latest attempt has failed."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Call `lock_waiting` first, then `relocate` or `cancel_waiting` in the same transaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final, NamedTuple

@@ -12,14 +12,12 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from stat import S_ISREG, S_IWOTH
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from awa.core.db.urls import checked
 from awa.core.errors import ValidationError, invalid_field, suggestion
 from awa.core.formats.files import File, with_known_names
 from awa.core.logs import NAME, Log
-
-T = TypeVar("T")
 
 DATABASES_VARIABLE: Final = "AWA_DATABASES"
 CONTEXT_VARIABLE: Final = "AWA_CONTEXT"
@@ -74,8 +72,7 @@ def read_context() -> dict[str, Any]:
     path = context_file()
     if path is None:
         return {}
-    is_file = os.path.isfile(path)  # noqa: PTH113 -- Path raises in a locked folder before 3.14
-    return _parsed(path, _text(path) if is_file else _text_of_pipe(path))
+    return _parsed(path, _text(path) if path.is_file() else _text_of_pipe(path))
 
 
 def _file(path: Path) -> File:
@@ -150,7 +147,7 @@ def _is_planted(folder: Path) -> bool:
     return is_foreign and bool(folder.parent.stat().st_mode & S_IWOTH)
 
 
-def check_databases(pairs: Iterable[tuple[object, T]], field: str) -> dict[str, T | str]:
+def check_databases[T](pairs: Iterable[tuple[object, T]], field: str) -> dict[str, T | str]:
     """Return each URL, or function for one, by name. Raises ValidationError."""
     urls: dict[str, T | str] = {}
     for name, url in pairs:
@@ -182,7 +179,7 @@ def _checked_url(name: str, url: object, field: str) -> str:
     return url.strip()
 
 
-def choose(databases: Mapping[str, T], name: object) -> T:
+def choose[T](databases: Mapping[str, T], name: object) -> T:
     """Return the entry of a database. Raises ValidationError for an unknown name."""
     if not isinstance(name, str) or not _NAME.fullmatch(name):
         raise invalid_field("database", f"expected one of the names {', '.join(databases)}")

@@ -17,7 +17,7 @@ from contextlib import (
     nullcontext,
 )
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, Generic, Self, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, Self, TypeAlias, cast
 
 from awa.core import lazy
 from awa.core.errors import (
@@ -41,7 +41,6 @@ else:
     disconnect = lazy.name("awa.core.db.dead_connections", "disconnect")
     Settings = lazy.name("awa.core.settings", "Settings")
 
-T = TypeVar("T")
 
 Borrow: TypeAlias = Callable[[], AbstractAsyncContextManager[Connection]]
 Databases: TypeAlias = Mapping[str, Borrow]
@@ -56,7 +55,7 @@ CANCEL_AGAIN_S: Final = 0.5
 
 
 @dataclass(frozen=True, slots=True)
-class Gathered(Generic[T]):
+class Gathered[T]:
     """The result or the error of each database."""
 
     results: dict[str, T]
@@ -131,7 +130,7 @@ def as_databases(target: Target) -> Databases:
     return target if isinstance(target, Mapping) else as_only(lambda: nullcontext(target))
 
 
-def as_only(value: T) -> dict[str, T]:
+def as_only[T](value: T) -> dict[str, T]:
     """Return a mapping by database for a database that isn't part of a fleet."""
     return {SOLE: value}
 
@@ -164,7 +163,7 @@ async def borrowed(target: Target) -> AsyncIterator[Databases]:
         yield as_databases(connected)
 
 
-async def gather(
+async def gather[T](
     target: Target,
     work: Callable[[str, Connection], Awaitable[T]],
     *,
@@ -180,7 +179,7 @@ async def gather(
     return await for_each(databases, connected, others_wait_s=others_wait_s)
 
 
-async def for_each(
+async def for_each[T](
     names: Collection[str],
     work: Callable[[str], Awaitable[T]],
     *,

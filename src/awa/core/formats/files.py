@@ -61,7 +61,7 @@ class File:
         # Files that were joined with `cat` have a mark at the start of each.
         return text.replace(f"\n{MARK}", "\n")
 
-    def lines(self) -> Generator[tuple[int, str], None, None]:
+    def lines(self) -> Generator[tuple[int, str]]:
         """Yield each line with its number, and a long one in parts. Raises ValidationError."""
         line = 1
         with self._text() as stream:
@@ -123,7 +123,7 @@ class File:
                 if self.is_named(".gz"):
                     raw = cast("IO[bytes]", opened.enter_context(gzip.open(raw)))
                 yield raw
-        except (EOFError, zlib.error, gzip.BadGzipFile):
+        except EOFError, zlib.error, gzip.BadGzipFile:
             hint = "copy or download it again; if it was never compressed, remove the .gz"
             raise self.error("its gzip data is damaged or incomplete", hint=hint) from None
         except OSError as error:

@@ -116,7 +116,7 @@ class _Reader:
             except LossyJsonError:
                 if text.endswith("\n"):  # otherwise a number may be cut off
                     raise
-            except (ValueError, RecursionError):
+            except ValueError, RecursionError:
                 return None  # the object goes on, or ijson will report the mistake
         return None
 

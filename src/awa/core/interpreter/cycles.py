@@ -9,8 +9,6 @@ Whatever lies beyond the limits counts as in use, and is left to the garbage col
 everything, if this Python counts references in another way.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sys
@@ -79,7 +77,6 @@ def free_unused(
         for frame in unreachable:
             with suppress(RuntimeError):  # an abandoned coroutine, which the collector closes
                 frame.clear()
-                _ = frame.f_locals  # before Python 3.13, this empties the copy that a reader left
     frames.clear()
 
 

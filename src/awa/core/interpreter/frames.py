@@ -4,8 +4,6 @@ There is no fallback: a replay that overlooked a timeout or a lock could take an
 first run. So workflows run only where `can_read_frames` is true.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections import deque
@@ -18,7 +16,6 @@ from typing import Any, Final
 
 _WORKFLOWS: Final = "awa.workflows"
 _PRIMITIVES: Final = ("asyncio.locks", "asyncio.queues")
-IN_OTHER_TASK: Final = object()  # before Python 3.12, `asyncio.wait_for` waits in a new task
 
 
 def _awaiting(coroutine: Any) -> Iterator[tuple[Any, FrameType]]:
@@ -59,7 +56,7 @@ def _timeouts_among(referents: list[Any]) -> Iterator[asyncio.Timeout]:
     for value, following in pairwise([*referents, None]):
         if type(value) is MethodType and getattr(value, "__name__", "") == "__aexit__":
             manager = value.__self__
-        elif type(value) is FunctionType and value.__name__ == "__aexit__":  # since Python 3.14
+        elif type(value) is FunctionType and value.__name__ == "__aexit__":
             manager = following
         else:
             continue
@@ -70,11 +67,6 @@ def _timeouts_among(referents: list[Any]) -> Iterator[asyncio.Timeout]:
                 yield from _timeouts_among(gc.get_referents(part))
             elif isinstance(manager, AsyncExitStack) and type(part) is deque:
                 yield from _timeouts_among([callback for _, callback in part])
-
-
-def _is_primitive(task: object) -> bool:
-    frame = getattr(task.get_coro(), "cr_frame", None) if isinstance(task, asyncio.Task) else None
-    return frame is not None and frame.f_globals.get("__name__") in _PRIMITIVES
 
 
 def primitive_of(coroutine: Any, future: object) -> Hashable | None:
@@ -89,8 +81,6 @@ def primitive_of(coroutine: Any, future: object) -> Hashable | None:
     modules = [str(frame.f_globals.get("__name__")) for frame in frames]
     if modules[-1] in _PRIMITIVES:
         return id(frames[-1].f_locals.get("self")), frames[-1].f_code
-    if frames[-1].f_code is asyncio.wait_for.__code__ and _is_primitive(frames[-1].f_locals["fut"]):
-        return IN_OTHER_TASK
     application = next((name for name in modules if not name.startswith(f"{_WORKFLOWS}.")), None)
     return (
         future if modules[-1] == application and not getattr(future, "_callbacks", None) else None
@@ -132,7 +122,7 @@ def can_read_frames() -> bool:
             if timeouts_in(coroutine) != blocks:
                 return False
             future.set_result(None)
-    except (AttributeError, LookupError):
+    except AttributeError, LookupError:
         return False
     finally:
         coroutine.close()

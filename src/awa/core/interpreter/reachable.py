@@ -4,8 +4,6 @@ Only the garbage collector knows the contents of some objects, such as the cache
 it stops reporting them, the search returns None or marks its result as partial.
 """
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections import deque

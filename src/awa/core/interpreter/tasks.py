@@ -15,8 +15,6 @@ from typing import Final
 from weakref import getweakrefcount
 
 _UNKNOWN: Final = (0, 0)
-# Before Python 3.13, `uncancel` leaves a cancellation pending that wasn't delivered yet.
-_KEEPS_CANCELLATIONS: Final = sys.version_info < (3, 13)
 
 _count_references: Callable[[object], int] = getattr(sys, "getrefcount", lambda _: 0)
 
@@ -42,7 +40,7 @@ class ReusedTask:
                 return False
             # No later count equals None, so the first use is then the only one.
             self._references = references if _can_be_watched(type(task)) else None
-        if task.cancelling() or (_KEEPS_CANCELLATIONS and getattr(task, "_must_cancel", False)):
+        if task.cancelling():
             return False
         try:
             return self._context == copy_context()
@@ -57,5 +55,4 @@ def _can_be_watched(kind: type) -> bool:
     holders: list[object] = []
     before = _count_references(task)
     holders.append(task)
-    is_counted = _count_references(task) == before + 1
-    return is_counted and (not _KEEPS_CANCELLATIONS or hasattr(task, "_must_cancel"))
+    return _count_references(task) == before + 1

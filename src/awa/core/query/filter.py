@@ -362,7 +362,7 @@ class JobFilter(BaseModel):
         return self
 
     @classmethod
-    def parse(cls, given: "JobFilter | Mapping[str, Any] | None") -> Self:
+    def parse(cls, given: JobFilter | Mapping[str, Any] | None) -> Self:
         """Validate a mapping, and return it as a filter.
 
         Args:
@@ -410,7 +410,7 @@ class JobFilter(BaseModel):
         }
 
     @property
-    def exclusions(self) -> list["JobFilter"]:
+    def exclusions(self) -> list[JobFilter]:
         """The filters in `exclude`. A job that matches any of them is left out."""
         return [JobFilter.model_construct(**fields) for fields in self.exclude or ()]
 
@@ -419,7 +419,7 @@ class JobFilter(BaseModel):
         """The values of `args_match`, also in exclusions."""
         return [part.args_match for part in (self, *self.exclusions) if part.args_match]
 
-    def only(self, names: Set[str]) -> "JobFilter":
+    def only(self, names: Set[str]) -> JobFilter:
         """Return a wider filter: these fields, and the exclusions that have no other fields."""
         fields = {name: value for name, value in self.given().items() if name in names}
         fields.pop("exclude", None)

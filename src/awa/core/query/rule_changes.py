@@ -33,5 +33,5 @@ def _values(rule: Mapping[str, Any]) -> dict[str, Any]:
 def _expiry(text: str | None) -> str:
     try:
         return exact_time(datetime.fromisoformat(text)) if text else "never"
-    except (ValueError, OverflowError):  # SQL can store times that Python can't
+    except ValueError, OverflowError:  # SQL can store times that Python can't
         return str(text)

@@ -1,7 +1,5 @@
 """Issue warnings at the line of the application that has called Awa."""
 
-from __future__ import annotations
-
 import sys
 import warnings
 from contextvars import ContextVar

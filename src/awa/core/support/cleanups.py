@@ -3,8 +3,6 @@
 They are daemon threads, so that a cleanup that never ends can't keep the process from exiting.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import threading

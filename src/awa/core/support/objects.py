@@ -3,13 +3,9 @@
 import gc
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from typing import TypeVar
-
-A = TypeVar("A")
-T = TypeVar("T")
 
 
-def create_all(objects: Iterable[T]) -> list[T]:
+def create_all[T](objects: Iterable[T]) -> list[T]:
     """Return the objects as a list, with the garbage collector paused.
 
     It would otherwise run after every few hundred objects, although none of them is garbage. That
@@ -18,7 +14,7 @@ def create_all(objects: Iterable[T]) -> list[T]:
     return without_collections(list, objects)
 
 
-def without_collections(function: Callable[[A], T], argument: A) -> T:
+def without_collections[A, T](function: Callable[[A], T], argument: A) -> T:
     """Call a function that creates many lasting objects, with the garbage collector paused."""
     # Only a caller that will turn it on may turn it off, because another thread's pause can end.
     if not gc.isenabled():

@@ -14,9 +14,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from awa.core import lazy
 from awa.core.arguments.payload import encode
-from awa.core.arguments.wrappers import VARIADIC, signature_of
+from awa.core.arguments.wrappers import VARIADIC
 from awa.core.errors import ValidationError
 from awa.core.json import has_nul
+from awa.core.support.annotations import signature_of
 from awa.core.tasks.task import Task
 
 if TYPE_CHECKING:
@@ -49,7 +50,7 @@ def args_form(task: Task[Any], *, is_utf8: bool) -> dict[str, Any] | None:
         try:
             stored = _stored(task, default)
             text = json.dumps(stored, ensure_ascii=False, allow_nan=False).encode()
-        except (TypeError, ValueError, ValidationError):  # such as a sentinel, which no job stores
+        except TypeError, ValueError, ValidationError:  # such as a sentinel, which no job stores
             continue
         if not has_nul(text) and (is_utf8 or text.isascii()):
             defaults[name] = stored

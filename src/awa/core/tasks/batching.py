@@ -3,24 +3,19 @@
 The worker knows nothing of it. Each job keeps its slot while it waits, and ends on its own.
 """
 
-from __future__ import annotations
-
 import asyncio
-import inspect
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from contextvars import Context, ContextVar
 from datetime import timedelta
-from typing import Any, Final, NamedTuple, Protocol, TypeVar, overload
+from typing import Any, Final, NamedTuple, Protocol, overload
 
 from awa.core.checks import check_whole_number
 from awa.core.errors import invalid_field
 from awa.core.job import CURRENT_JOB, Job
 from awa.core.logs import Log
+from awa.core.support.annotations import signature_of
 from awa.core.tasks.scopes import application_code
 from awa.core.tasks.task import is_async
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 SIZE_MAX_VALUES: Final = 1_000_000
 WAIT_MAX_S: Final = 24 * 3600
@@ -35,12 +30,12 @@ log = Log("awa.worker")
 
 class _Decorator(Protocol):
     @overload
-    def __call__(
+    def __call__[T](
         self, function: Callable[[list[T]], Awaitable[None]], /
     ) -> Callable[[T], Coroutine[Any, Any, None]]: ...
 
     @overload
-    def __call__(
+    def __call__[T, R](
         self, function: Callable[[list[T]], Awaitable[Sequence[R | Exception]]], /
     ) -> Callable[[T], Coroutine[Any, Any, R]]: ...
 
@@ -92,7 +87,7 @@ def batched(*, size: int, seconds: float | timedelta) -> _Decorator:
 def _check_parameters(function: Callable[..., Any]) -> None:
     """Raise ValidationError unless the function can be called with only the list of values."""
     name = getattr(function, "__qualname__", type(function).__name__)
-    match list(inspect.signature(function).parameters):
+    match list(signature_of(function).parameters):
         case ["self" | "cls", _, *_]:
             raise invalid_field(
                 "function",
@@ -102,7 +97,7 @@ def _check_parameters(function: Callable[..., Any]) -> None:
             )
     try:
         # A decorator may supply further arguments of the function that it wraps.
-        inspect.signature(function, follow_wrapped=False).bind([])
+        signature_of(function, follow_wrapped=False).bind([])
     except TypeError as problem:
         message = f"{name} can't be called with only the list of values: {problem}"
         raise invalid_field("function", message) from None

@@ -1,18 +1,16 @@
 """The concurrency key and the tags that a task derives from the arguments of its jobs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from string import Formatter
-from typing import Any, TypeAlias
+from typing import Any
 
 from awa.core.checks import check_concurrency_key, check_concurrency_limit, check_tags
 from awa.core.errors import invalid_field
 from awa.core.options import SEQUENTIAL_KEY, Options
 
 # "tenant-{tenant}", filled with a job's arguments, or a function of them. None means no key.
-KeyOf: TypeAlias = "str | Callable[[Any], str | None]"
+type KeyOf = str | Callable[[Any], str | None]
 
 
 @dataclass(frozen=True, slots=True)

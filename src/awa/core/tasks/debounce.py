@@ -4,8 +4,6 @@ A unique key lets each call replace the waiting job, and a concurrency key keeps
 starting beside the running one. See docs/internals/tasks.md#debouncing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta

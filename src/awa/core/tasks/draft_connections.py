@@ -4,20 +4,15 @@ A call without a connection uses the one that all its drafts name. Otherwise the
 usual, and `refuse_unused` checks the drafts against the connection that would store them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial, wraps
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from awa.core.errors import invalid_field
 from awa.core.tasks.named_connection import InsertRequest, NamedConnection
 from awa.core.tasks.prepare import Call, Draft, Draftable
-
-F = TypeVar("F", bound=Callable[..., Any])
-T = TypeVar("T")
 
 FOR_INSERTS: Final = (
     "give all drafts and the call the same connection, as in "
@@ -39,7 +34,7 @@ FOR_LATER_JOBS: Final = (
 _is_declined: Final = ContextVar("awa_draft_connection_declined", default=False)
 
 
-def using_draft_connection(method: F) -> F:
+def using_draft_connection[F: Callable[..., Any]](method: F) -> F:
     """Make a client's `insert` or `insert_many` use the connection of its drafts."""
 
     @wraps(method)
@@ -51,7 +46,7 @@ def using_draft_connection(method: F) -> F:
     return cast("F", call)
 
 
-async def insert(request: InsertRequest, as_usual: Callable[[], Awaitable[T]]) -> T:
+async def insert[T](request: InsertRequest, as_usual: Callable[[], Awaitable[T]]) -> T:
     """Insert on the connection of the drafts if possible, and otherwise as usual."""
     if (connection := _shared_by(request.jobs)) is None:
         return await as_usual()
@@ -61,7 +56,7 @@ async def insert(request: InsertRequest, as_usual: Callable[[], Awaitable[T]]) -
         return await as_usual()
 
 
-def insert_sync(request: InsertRequest, as_usual: Callable[[], T]) -> T:
+def insert_sync[T](request: InsertRequest, as_usual: Callable[[], T]) -> T:
     """As `insert`, for blocking code."""
     if (connection := _shared_by(request.jobs)) is None:
         return as_usual()

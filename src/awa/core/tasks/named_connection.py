@@ -1,7 +1,5 @@
 """The interface of the connection that a draft names. The client implements it with the bridges."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, NamedTuple, Protocol
 

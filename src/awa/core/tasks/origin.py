@@ -4,8 +4,6 @@ Its name isn't enough: the name may belong to the function without its wrappers,
 function. So a process of the pool repeats the import that has registered the task.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import defaultdict
 from collections.abc import Callable

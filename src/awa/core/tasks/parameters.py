@@ -4,8 +4,6 @@ A description may accept more than the task does, but never less: whatever has v
 is `any`. Workers describe all their tasks when they start, so this must not load pydantic.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import date, datetime
@@ -31,7 +29,8 @@ from uuid import UUID
 from awa.core.arguments.decorators import decorators_of
 from awa.core.arguments.signature import Signature
 from awa.core.arguments.type_hints import is_job
-from awa.core.arguments.wrappers import POSITIONAL, VARIADIC, layers, signature_of, wrapping
+from awa.core.arguments.wrappers import POSITIONAL, VARIADIC, layers, wrapping
+from awa.core.support.annotations import annotations_of, signature_of
 from awa.core.tasks.task import Task
 
 NESTED_MAX_CLASSES: Final = 4
@@ -106,7 +105,7 @@ def _of_plain_call(function: Callable[..., Any]) -> Accepted:
     """Describe a function that is called without a check of types, as Celery and Django do."""
     try:
         wrappers = wrapping(function)
-    except (TypeError, ValueError):  # it has no signature
+    except TypeError, ValueError:  # it has no signature
         return ANY
     parameters = wrappers.signature.parameters.values()
     kinds = {parameter.kind for parameter in parameters}
@@ -128,7 +127,7 @@ def _of_plain_call(function: Callable[..., Any]) -> Accepted:
 def _hints(holder: Any, module: Any = None, local: Any = None) -> dict[str, Any]:
     try:
         return get_type_hints(holder, module, local, include_extras=True)
-    except (NameError, AttributeError, TypeError):  # such as an import under TYPE_CHECKING
+    except NameError, AttributeError, TypeError:  # such as an import under TYPE_CHECKING
         return {}
 
 
@@ -181,7 +180,7 @@ def _of_class(cls: Any, outer: tuple[type, ...]) -> Accepted:
     hints = _hints(cls)
     notes = [note for hint in hints.values() for note in getattr(hint, "__metadata__", ())]
     if not is_dataclass:  # a TypedDict
-        names = list(cls.__annotations__)
+        names = list(annotations_of(cls))
         # With deferred annotations, __required_keys__ doesn't know about NotRequired.
         optional = [name for name in names if get_origin(hints.get(name)) is NotRequired]
         required = sorted((cls.__required_keys__ & hints.keys()).difference(optional))

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Unpack
 
 import orjson
 
@@ -45,7 +45,6 @@ if TYPE_CHECKING:
 else:
     have_same_details = lazy.name("awa.core.arguments.details", "have_same_details")
 
-A = TypeVar("A")
 
 # Jobs with one of these options may depend on each other, so the database checks them one by one.
 DEPENDENT: Final = frozenset({"unique_opts", "concurrency_key", "concurrency_limit", "sequential"})
@@ -53,7 +52,7 @@ WORKFLOW_KEY: Final = "_awa_workflow"  # in the metadata of a workflow's job
 
 
 @dataclass(frozen=True, slots=True, init=False)
-class Draft(Generic[A]):
+class Draft[A]:
     """A job that hasn't been inserted yet: `Draft(Invoice(7), queue="billing", priority=1)`.
 
     Use it to give one job its own options in `insert_many`, `on_completed` or `on_failed`. For a
@@ -297,7 +296,7 @@ def prepare_alike(
             ([job.json for job in jobs], True) if args_type is Call else encode_all(args_type, jobs)
         )
         shapes = [] if is_checked else checked_shapes(kind, jobs, texts, _handler_type(task))
-    except (ValidationError, orjson.JSONEncodeError):
+    except ValidationError, orjson.JSONEncodeError:
         return None
     if max(map(len, texts)) > ARGS_MAX_BYTES or any(shape != shapes[0] for shape in shapes):
         return None

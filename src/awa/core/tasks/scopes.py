@@ -5,8 +5,6 @@ its calls in other threads. The scopes apply to the whole process, because a bat
 client.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """Tasks connect the kinds of jobs with their handlers and argument types."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AbstractContextManager
@@ -9,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from enum import StrEnum
 from functools import partial
-from typing import Any, ClassVar, Final, Generic, Literal, TypeAlias, TypedDict, TypeVar, Unpack
+from typing import Any, ClassVar, Final, Literal, TypeAlias, TypedDict, Unpack
 from uuid import UUID
 
 from awa.core.arguments.payload import check_args_type, encode, kind_of, late_decoder
@@ -21,6 +19,7 @@ from awa.core.job import Job
 from awa.core.json import plain_value
 from awa.core.options import Options, Sequential, UniqueOpts, check_options
 from awa.core.outcome import Backoff, DelayOf, check_backoff
+from awa.core.support.annotations import signature_of
 from awa.core.tasks.concurrency import Concurrency, KeyOf, check_key_of, check_order, concurrency
 from awa.core.tasks.debounce import Debounce, Debouncing, debouncing
 from awa.core.tasks.origin import Origin, Portable
@@ -70,22 +69,18 @@ class JobEvent:
 
 
 Hook: TypeAlias = Callable[[JobEvent], Awaitable[None] | None]
-H = TypeVar("H", bound=Hook)
 
-
-A = TypeVar("A")
 
 # A function that returns the jobs to insert after a job has ended: arguments, Drafts, or nothing.
-FollowUps: TypeAlias = Callable[[Job[A]], object]
+type FollowUps[A] = Callable[[Job[A]], object]
 
 # Async handlers run on the event loop, synchronous handlers in a thread.
-Handler: TypeAlias = Callable[[Job[A]], object]
+type Handler[A] = Callable[[Job[A]], object]
 
 CallNext: TypeAlias = Callable[[Job[Any]], Awaitable[object]]
 Middleware: TypeAlias = Callable[[Job[Any], CallNext], Awaitable[object]]
 SyncMiddleware: TypeAlias = Callable[[Job[Any], Callable[[Job[Any]], object]], object]
 Lifespan: TypeAlias = Callable[[], object]
-L = TypeVar("L", bound=Lifespan)
 ProcessContext: TypeAlias = Callable[[Job[Any]], AbstractContextManager[object]]
 UnknownArgs: TypeAlias = Literal["warn", "wait"]
 
@@ -109,7 +104,7 @@ class _JobDefaults(TypedDict, total=False):
     sequential: Sequential | None
 
 
-class TaskOptions(_JobDefaults, Generic[A], total=False):
+class TaskOptions[A](_JobDefaults, total=False):
     """The keyword arguments of `client.task`, `client.workflow` and `awa.shared_task`.
 
     Attributes:
@@ -170,7 +165,7 @@ class TaskOptions(_JobDefaults, Generic[A], total=False):
 
 
 @dataclass(frozen=True, slots=True)
-class Task(Generic[A]):
+class Task[A]:
     """A kind of job with its handler and default options."""
 
     kind: str
@@ -256,7 +251,7 @@ class Tasks:
         # Entered around each handler in a process of the pool, where async middleware doesn't run.
         self.process_contexts: list[ProcessContext] = []
 
-    def add(
+    def add[A](
         self,
         args_type: type[A],
         handler: Handler[A],
@@ -467,8 +462,8 @@ def call_through(
 
 def _takes(function: Callable[..., Any], arguments: int) -> bool:
     try:
-        inspect.signature(function).bind(*range(arguments))
-    except (TypeError, ValueError):
+        signature_of(function).bind(*range(arguments))
+    except TypeError, ValueError:
         return False
     return True
 

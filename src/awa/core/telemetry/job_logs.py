@@ -107,7 +107,7 @@ class _ApplicationFormatter(JobFormatter):
 def _is_json(text: str) -> bool:
     try:
         json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return True
 

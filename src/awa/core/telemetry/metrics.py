@@ -7,8 +7,6 @@ The values stay in this process's memory. With PROMETHEUS_MULTIPROC_DIR, the lib
 classes would write them to the application's folder, and leave a file for every process.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager

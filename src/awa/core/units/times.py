@@ -136,7 +136,7 @@ def _plain(text: str) -> str:
 def _parsed(day: str, clock: str | None, zone: str | None) -> datetime:
     """Parse the parts of a time that matches `_TIME`. Raises ValueError."""
     clock = clock or "00"
-    if clock.startswith("24"):  # Python 3.14 reads it as the start of the next day
+    if clock.startswith("24"):  # Python would read it as the start of the next day
         raise ValueError("hour must be in 0..23")
     clock = f"0{clock}" if clock[1] == ":" else clock
     offset = "Z" if zone and zone.isalpha() else (zone or "").replace(":", "")

@@ -3,10 +3,9 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import Annotated, Any, Final, NotRequired
+from typing import Annotated, Any, Final, NotRequired, TypedDict
 
 from psycopg import sql
-from typing_extensions import TypedDict
 
 from awa.core.db import run
 from awa.core.db.run import Connection, Row

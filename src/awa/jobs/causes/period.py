@@ -22,14 +22,14 @@ class Period:
         """True if the period doesn't end after its start."""
         return self.since is not None and self.until is not None and self.until <= self.since
 
-    def within(self, since: datetime | None, until: datetime | None) -> "Period":
+    def within(self, since: datetime | None, until: datetime | None) -> Period:
         """Return the part of the period that is also within these bounds."""
         return Period(
             max(filter(None, [self.since, since]), default=None),
             min(filter(None, [self.until, until]), default=None),
         )
 
-    def within_search(self, job_filter: JobFilter) -> "Period":
+    def within_search(self, job_filter: JobFilter) -> Period:
         """Return the part of the period in which a search looks for failures."""
         errored = self.within(job_filter.errored_at_gte, job_filter.errored_at_lt)
         return errored.within(job_filter.failed_at_gte, job_filter.failed_at_lt)

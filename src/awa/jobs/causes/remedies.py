@@ -1,9 +1,7 @@
 """The searches with which an explanation offers to list, hold and retry jobs."""
 
 from collections.abc import Collection, Sequence
-from typing import Annotated, Final
-
-from typing_extensions import TypedDict
+from typing import Annotated, Final, TypedDict
 
 from awa.core.query.filter import JobFilter
 from awa.core.query.redaction.masking import Mask

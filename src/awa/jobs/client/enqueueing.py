@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Unpack
 
 from awa.core import lazy
 from awa.core.job import Job
@@ -19,14 +19,12 @@ else:
     insert_job = lazy.name("awa.core.engine.inserting.insert", "insert_job")
     insert_jobs = lazy.name("awa.core.engine.inserting.insert", "insert_jobs")
 
-A = TypeVar("A")
-
 
 class EnqueueingMethods(ClientBase):
     """Enqueue jobs."""
 
     @using_draft_connection
-    async def insert(self, args: A, **options: Unpack[JobOptions]) -> Job[A]:
+    async def insert[A](self, args: A, **options: Unpack[JobOptions]) -> Job[A]:
         """Enqueue a job.
 
         To commit the job together with your own rows, use `transaction`. If this client doesn't

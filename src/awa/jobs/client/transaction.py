@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Unpack
 
 from awa.core import lazy
 from awa.core.errors import Conflict
@@ -24,8 +24,6 @@ else:
     insert_job = lazy.name("awa.core.engine.inserting.insert", "insert_job")
     insert_jobs = lazy.name("awa.core.engine.inserting.insert", "insert_jobs")
     placeholders = lazy.module("awa.jobs.placeholders")
-
-A = TypeVar("A")
 
 
 class Transaction:
@@ -107,7 +105,7 @@ class Transaction:
         async with await self._run(query, params) as cursor:
             return await cursor.fetchall()
 
-    async def insert(self, args: A, **options: Unpack[JobOptions]) -> Job[A]:
+    async def insert[A](self, args: A, **options: Unpack[JobOptions]) -> Job[A]:
         """Enqueue a job in this transaction. Workers see it only after the commit.
 
         Args:

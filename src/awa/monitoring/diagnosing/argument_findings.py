@@ -1,7 +1,5 @@
 """Findings about schedules whose arguments their task doesn't accept."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any, Final, cast

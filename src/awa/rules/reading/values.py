@@ -1,7 +1,7 @@
 """Read the values for which rules are in force, and describe their states."""
 
 from collections.abc import Mapping
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 from uuid import UUID
 
 from awa.core.db import run
@@ -11,8 +11,6 @@ from awa.core.fleet.gather import is_fleet
 from awa.core.query.rule_values import effect_words, hide_values, subject_of, value_event_words
 from awa.core.units.formatting import with_zone
 from awa.toolkit import merge
-
-R = TypeVar("R", bound=Mapping[str, Any])
 
 SHOWN_MAX_VALUES: Final = 100
 SHOWN_MAX_EVENTS: Final = 50
@@ -69,7 +67,7 @@ async def of_rule(conn: Connection, rule_id: UUID) -> Row:
     return {"values": shown, "events": events}
 
 
-def of_fleet(rule: R, parts: Mapping[str, list[Row]]) -> R:
+def of_fleet[R: Mapping[str, Any]](rule: R, parts: Mapping[str, list[Row]]) -> R:
     """Return a rule with the values of all databases, and with their events."""
     if not is_fleet(parts):
         return rule

@@ -392,7 +392,7 @@ def _answer(out: Output, question: str, choices: str) -> str:
     with _interruptible():
         try:
             answer = out.console.input(f"{escape(out.label + question)} [dim]\\[{choices}][/dim] ")
-        except (KeyboardInterrupt, EOFError):
+        except KeyboardInterrupt, EOFError:
             out.console.print()  # so that the next output starts on a new line
             raise
     return answer.strip().lower()

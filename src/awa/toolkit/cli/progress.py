@@ -47,7 +47,7 @@ class Rate:
 @contextmanager
 def progress(
     out: Output, label: str, total: int | None, unit: str, *, is_transient: bool = False
-) -> Iterator["Bar"]:
+) -> Iterator[Bar]:
     """Show progress during the block. A transient bar disappears afterwards."""
     if not out.is_terminal:
         yield Bar(out, label, total, unit)

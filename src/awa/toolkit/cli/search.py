@@ -89,7 +89,7 @@ def _known(noun: str) -> list[str]:
 
     try:
         names = [] if options.embedded else asyncio.run(read())
-    except (AwaError, TimeoutError):
+    except AwaError, TimeoutError:
         return []
     # The shell inserts a completion without quoting it.
     return sorted(name for name in names if shlex.quote(name) == name)

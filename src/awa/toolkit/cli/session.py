@@ -22,11 +22,10 @@ from dataclasses import dataclass, field
 from functools import partial, wraps
 from pathlib import Path
 from time import monotonic
-from typing import Any, Concatenate, Final, Generic, ParamSpec, TypeAlias
+from typing import Any, Concatenate, Final
 
 import typer
 from psycopg.errors import InsufficientPrivilege
-from typing_extensions import TypeVar
 
 from awa.core.db import run as sql
 from awa.core.db.commits import take_unreplicated_error
@@ -57,16 +56,12 @@ from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import Locate, Service, Target
 from awa.toolkit.merge import Listed
 
-P = ParamSpec("P")
-T = TypeVar("T")
-C = TypeVar("C", bound=ClientBase, default=ClientBase)
-
 DATA_DIR_VARIABLE: Final = "AWA_DATA_DIR"
 RETRY_DATABASE_S: Final = 15.0
 
 
 @dataclass(slots=True)
-class Session(Generic[C]):
+class Session[C: ClientBase = ClientBase]:
     """One run of a command."""
 
     client: C  # in a fleet, the client of a single database
@@ -100,7 +95,7 @@ class Session(Generic[C]):
         assert not self.is_fleet, "a fleet has no single connection; call a service"
         return self.client.connection()
 
-    async def call(
+    async def call[**P, T](
         self,
         service: Callable[Concatenate[Target, P], Awaitable[T]],
         /,
@@ -118,7 +113,7 @@ class Session(Generic[C]):
             self.errors.setdefault(name, DatabaseError(reason))
         return result
 
-    async def parts(
+    async def parts[**P, T](
         self, service: Service[P, T], /, *args: P.args, **kwargs: P.kwargs
     ) -> list[tuple[Output, T]]:
         """Call a service, and return the result of each database with the output to write it to.
@@ -137,7 +132,7 @@ class Session(Generic[C]):
         return PartOutput(self.fleet_out, name)
 
 
-Work: TypeAlias = Callable[[Session[C]], Awaitable[object]]
+type Work[C: ClientBase = ClientBase] = Callable[[Session[C]], Awaitable[object]]
 
 
 def run(
@@ -159,7 +154,7 @@ def run(
     _run(context, work, client_type, in_fleet, must_fit=must_fit)
 
 
-def run_in_turn(
+def run_in_turn[C: ClientBase](
     context: typer.Context, work: Work[C], client_type: Callable[[str], C] | None = None
 ) -> None:
     """Run a command in one database after the other, and go on after an error.
@@ -232,7 +227,7 @@ def _run(
         raise session.failure
 
 
-def _client(client_type: Callable[[str], C], url: str) -> C:
+def _client[C: ClientBase](client_type: Callable[[str], C], url: str) -> C:
     client = client_type(url)
     client._connector.private = True
     return client
@@ -308,7 +303,7 @@ def retried_later(borrow: Borrow, problem: str) -> Borrow:
     return connected
 
 
-def run_client(
+def run_client[C: ClientBase, T](
     client: C,
     options: Options,
     work: Callable[[Session[C]], Awaitable[T]],

@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Collection
 from datetime import UTC, datetime
 from os.path import isfile
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from awa.core import json
 from awa.core.checks import ARGS_MAX_BYTES
@@ -21,8 +21,6 @@ from awa.core.units.times import (
     typed_time,
 )
 
-T = TypeVar("T")
-
 # Leaves room for the indentation of 100,000 ids, or for the largest metadata.
 FILE_MAX_CHARS: Final = 8 * 1024 * 1024
 # A column of ids, an array of them, or a report whose first column has them.
@@ -31,7 +29,7 @@ _DATED: Final = re.compile(r"\s*\d{4}(?:[-/.]?W?\d\d)")
 _IDS_HINT: Final = 'to select jobs by their ids, write {"ids": [1, 2]}'
 
 
-def checked_object(
+def checked_object[T](
     text: str, option: str, field_names: Collection[str], check: Callable[[dict[str, Any]], T]
 ) -> T:
     """Read a JSON object whose keys are `field_names`, and check it. Errors name its file."""

@@ -36,7 +36,7 @@ class Series:
         """The highest value, or 0 if none is known."""
         return max(filter(None, self.values), default=0)
 
-    def scaled(self, factor: float) -> "Series":
+    def scaled(self, factor: float) -> Series:
         """Return the line in another unit."""
         values = [None if value is None else value * factor for value in self.values]
         return Series(self.name, values, self.colour)

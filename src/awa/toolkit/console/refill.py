@@ -27,7 +27,7 @@ class _Tag:
     attributes: dict[str, str | None]
     start: int
     end: int
-    options: list["_Tag"] = field(default_factory=list)
+    options: list[_Tag] = field(default_factory=list)
     content: str = ""
     """The text of an option or a text area."""
     after: str = ""
@@ -57,7 +57,7 @@ class PageForm:
     controls: list[_Tag] = field(default_factory=list)
 
     @classmethod
-    def find(cls, page: str, action: str, sent: Form) -> "PageForm | None":
+    def find(cls, page: str, action: str, sent: Form) -> PageForm | None:
         """Return the form that posts to a path. Its hidden fields tell it from similar ones."""
         forms = [
             form

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum
-from typing import Final, TypeVar
+from typing import Final
 
 from fastapi import Request
 
@@ -16,7 +16,6 @@ from awa.core.callback import Signer
 from awa.core.errors import Forbidden, ReadOnly
 from awa.toolkit.http.tokens import Actor, Role, TokenTable
 
-Endpoint = TypeVar("Endpoint", bound=Callable[..., object])
 # Returns the name and role of the application's user, or None.
 Authenticate = Callable[[Request], tuple[str, str] | Awaitable[tuple[str, str] | None] | None]
 
@@ -50,7 +49,7 @@ def role_for(right: Right) -> Role | None:
     return _NEEDED_ROLE.get(right)
 
 
-def needs(right: Right) -> Callable[[Endpoint], Endpoint]:
+def needs[Endpoint: Callable[..., object]](right: Right) -> Callable[[Endpoint], Endpoint]:
     """Declare the right that an endpoint requires."""
 
     def mark(endpoint: Endpoint) -> Endpoint:

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Iterable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from fastapi import Request, Response
 from starlette.exceptions import HTTPException
@@ -35,8 +35,6 @@ from awa.toolkit.http.shares import Shares, Use, shares_for
 from awa.toolkit.http.throttle import ResultCache, Throttle
 from awa.toolkit.http.tokens import Actor, Role
 from awa.toolkit.http.watch import WatchRegistry
-
-T = TypeVar("T")
 
 CONNECTION_WAIT_S = 5.0
 DISCONNECT_CHECK_S = 0.25
@@ -75,7 +73,7 @@ class ServerContext:
     shares: Shares = field(default_factory=Shares)
     new_names: NewNames = field(default_factory=lambda: NewNames(KNOWN_MAX_ROWS))
     temporary_sessions: dict[bytes, Caller] = field(default_factory=dict)
-    members: "dict[str, ServerContext]" = field(default_factory=dict)
+    members: dict[str, ServerContext] = field(default_factory=dict)
     name: str | None = None
     """The name of a member."""
     problem: str | None = None
@@ -162,7 +160,7 @@ def filtering_as_caller(request: Request) -> AbstractContextManager[None]:
     return hiding_from_filters(NO_MASK if is_admin else mask)
 
 
-def shown_to(request: Request, document: T) -> T:
+def shown_to[T](request: Request, document: T) -> T:
     """Return a document as the caller may see it. Every response and page passes through here."""
     caller = getattr(request.state, "caller", None)
     reveals = getattr(request.state, "awa_reveals", False)

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
-from typing import TypeVar
 from urllib.parse import parse_qsl
 
 from fastapi import Request
@@ -19,8 +18,6 @@ ANONYMOUS_MAX_BYTES = 4 * 1024
 ANONYMOUS_MAX_S = 10.0
 BODY_MAX_S = 30.0
 INLINE_MAX_BYTES = 64 * 1024
-
-T = TypeVar("T")
 
 
 async def read_bounded(request: Request, max_bytes: int) -> bytes:
@@ -48,7 +45,7 @@ async def read_bounded(request: Request, max_bytes: int) -> bytes:
     return bytes(received)
 
 
-async def parsed(request: Request, body: bytes, parse: Callable[[bytes], T]) -> T:
+async def parsed[T](request: Request, body: bytes, parse: Callable[[bytes], T]) -> T:
     """Parse a body. Large ones are parsed in a thread, one at a time."""
     if len(body) <= INLINE_MAX_BYTES:
         return parse(body)
@@ -56,7 +53,7 @@ async def parsed(request: Request, body: bytes, parse: Callable[[bytes], T]) -> 
         return await asyncio.to_thread(parse, body)
 
 
-async def off_loop(request: Request, work: Callable[[], T]) -> T:
+async def off_loop[T](request: Request, work: Callable[[], T]) -> T:
     """Run `work`, whose cost grows with the request's JSON body, as `parsed` does."""
     return await parsed(request, await request.body(), lambda _: work())
 
@@ -126,7 +123,7 @@ async def read_form(request: Request) -> Form:
     return form
 
 
-def takes_files(endpoint: T) -> T:
+def takes_files[T](endpoint: T) -> T:
     """Declare that the form of an endpoint may contain files."""
     vars(endpoint)["takes_files"] = True
     return endpoint
@@ -156,7 +153,7 @@ def _parse(body: bytes) -> Form:
 
 
 async def _parse_parts(request: Request, body: bytes) -> Form:
-    async def blocks() -> AsyncGenerator[bytes, None]:
+    async def blocks() -> AsyncGenerator[bytes]:
         for start in range(0, len(body), INLINE_MAX_BYTES):
             yield body[start : start + INLINE_MAX_BYTES]
             await asyncio.sleep(0)  # the loop may be the application's

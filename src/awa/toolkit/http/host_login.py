@@ -36,7 +36,7 @@ async def find_user(request: Request, authenticate: Authenticate) -> Caller | No
     try:
         with application_code():
             actor = await _call(authenticate, request)
-    except (HTTPException, AwaError):
+    except HTTPException, AwaError:
         raise  # the function has chosen the response
     except Exception as error:
         failure = AwaError("the function `authenticate` failed, so the request was refused")

@@ -102,7 +102,7 @@ async def _csrf_token_in_use(request: Request, actor: Actor) -> str:
         return ""
     try:
         caller = await find_session(request, request.cookies[COOKIE])
-    except (Unauthorized, DatabaseError):  # a temporary token logs in without the database
+    except Unauthorized, DatabaseError:  # a temporary token logs in without the database
         return ""
     return caller.csrf_token if caller.actor == actor else ""
 

@@ -8,7 +8,7 @@ and send the id of the last event they received as Last-Event-ID.
 import time
 from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass, replace
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from fastapi import Request
 from fastapi.responses import StreamingResponse
@@ -28,8 +28,6 @@ STREAM_MAX_S = 1_800.0
 RETRY_MS = 2_000
 MEDIA_TYPE = "text/event-stream"
 
-S = TypeVar("S")
-
 
 @dataclass(frozen=True, slots=True)
 class Event:
@@ -41,7 +39,7 @@ class Event:
     last: bool = False
 
 
-class EventStream(StreamingResponse, Generic[S]):
+class EventStream[S](StreamingResponse):
     """The events that `events_of` returns for each new state of a topic.
 
     If the first query of the topic fails, the client gets an ordinary error response.
@@ -96,6 +94,6 @@ class EventStream(StreamingResponse, Generic[S]):
     async def _is_admitted(self) -> bool:
         try:
             await admit(self._request, Right.READ)
-        except (AwaError, HTTPException):
+        except AwaError, HTTPException:
             return False  # the browser reconnects and gets the error
         return True

@@ -10,7 +10,7 @@ import time
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Coroutine, Hashable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from awa.core.errors import TooMany
 
@@ -18,8 +18,6 @@ from awa.core.errors import TooMany
 # thirty.
 
 KEYS_MAX = 1_000
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +44,7 @@ class ResultCache:
     def __len__(self) -> int:
         return len(self._entries)
 
-    async def get(
+    async def get[T](
         self, key: Hashable, max_age_s: float, produce: Callable[[], Coroutine[Any, Any, T]]
     ) -> T:
         """Return a result of `produce` that was requested at most `max_age_s` ago.

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from awa.core.errors import AwaError, TooMany
 from awa.core.logs import Log
@@ -23,11 +23,9 @@ ACTOR_STREAMS_MAX = 50
 STREAM_RETRY_S = 10
 TROUBLE_INTERVAL_MAX_S = 30.0
 
-S = TypeVar("S")
-
 
 @dataclass(frozen=True, slots=True)
-class Topic(Generic[S]):
+class Topic[S]:
     """Something to watch. `read` receives the previous state, or None."""
 
     key: Hashable
@@ -35,7 +33,7 @@ class Topic(Generic[S]):
     interval_s: float
 
 
-class Watch(Generic[S]):
+class Watch[S]:
     """The current state of a topic."""
 
     def __init__(self, topic: Topic[S]) -> None:
@@ -112,7 +110,7 @@ class WatchRegistry:
         return len(self._watches)
 
     @asynccontextmanager
-    async def watching(self, topic: Topic[S], actor: str) -> AsyncIterator[Watch[S]]:
+    async def watching[S](self, topic: Topic[S], actor: str) -> AsyncIterator[Watch[S]]:
         """Watch a topic together with other clients. Raises TooMany beyond `streams_max`."""
         if self._closed:
             raise TooMany("the server is stopping", details={"retry_after_s": STREAM_RETRY_S})

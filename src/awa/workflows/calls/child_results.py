@@ -1,7 +1,5 @@
 """Read the results of children."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Protocol
 

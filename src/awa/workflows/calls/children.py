@@ -1,10 +1,8 @@
 """Calls of tasks in a workflow, which run as child jobs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from typing import Any, Final, Generic, NoReturn, TypeVar
+from typing import Any, Final, NoReturn
 
 from pydantic_core import from_json, to_json
 
@@ -34,8 +32,6 @@ from awa.workflows.values.renames import linked_kinds, renamed_calls
 from awa.workflows.values.same_call import are_recorded
 from awa.workflows.values.storing import are_scalars, combined, digest_of
 
-T_co = TypeVar("T_co", covariant=True)
-
 # The children of a larger fan-out get traces of their own, with a link.
 TRACED_MAX_CHILDREN: Final = 100
 # In a race, only this many of a fan-out's last children determine when it ended.
@@ -53,7 +49,7 @@ NOT_DETERMINISTIC: Final = (
 )
 
 
-class Child(Generic[T_co]):
+class Child[T]:
     """A call of a task in a workflow. Its job starts at the first `await`.
 
     The key is fixed when the call is made, so it doesn't matter which branch awaits it first.
@@ -107,10 +103,10 @@ class Child(Generic[T_co]):
     def __repr__(self) -> str:
         return f"<step {self.key}>"
 
-    def __await__(self) -> Generator[Any, None, T_co]:
+    def __await__(self) -> Generator[Any, None, T]:
         return self._result().__await__()
 
-    async def _result(self) -> T_co:
+    async def _result(self) -> T:
         replay = current_replay(f"{self.task.kind}.run")
         replay.enter(self.key)
         if self.place is not None and _has_completed(replay, self, *self.place):
@@ -122,7 +118,7 @@ class Child(Generic[T_co]):
                 raise result
             finally:
                 del result  # its traceback refers to this frame
-        value: T_co = result
+        value: T = result
         return value
 
 

@@ -1,7 +1,5 @@
 """Record the defaults that reading a value computes, such as a new id, for later replays."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial, reduce

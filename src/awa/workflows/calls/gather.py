@@ -1,12 +1,10 @@
 """`awa.gather` and `awa.first`: run calls and branches side by side."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable
 from contextvars import copy_context
 from functools import partial
-from typing import Any, Literal, TypeVar, overload
+from typing import Any, Literal, overload
 
 from pydantic_core import to_json
 
@@ -19,14 +17,9 @@ from awa.workflows.replay.branches import Branch
 from awa.workflows.replay.state import SKIPPED, Replay, current_replay
 from awa.workflows.replay.unreached import name_of
 
-A = TypeVar("A")
-B = TypeVar("B")
-C = TypeVar("C")
-D = TypeVar("D")
-
 
 @overload
-async def gather(
+async def gather[A](
     calls: Iterable[Awaitable[A]],
     /,
     *,
@@ -34,11 +27,11 @@ async def gather(
     limit: int | None = None,
 ) -> list[A]: ...
 @overload
-async def gather(
+async def gather[A](
     calls: Iterable[Awaitable[A]], /, *, return_exceptions: bool, limit: int | None = None
 ) -> list[A | Exception]: ...
 @overload
-async def gather(
+async def gather[A, B](
     a: Awaitable[A],
     b: Awaitable[B],
     /,
@@ -47,11 +40,11 @@ async def gather(
     limit: int | None = None,
 ) -> tuple[A, B]: ...
 @overload
-async def gather(
+async def gather[A, B](
     a: Awaitable[A], b: Awaitable[B], /, *, return_exceptions: bool, limit: int | None = None
 ) -> tuple[A | Exception, B | Exception]: ...
 @overload
-async def gather(
+async def gather[A, B, C](
     a: Awaitable[A],
     b: Awaitable[B],
     c: Awaitable[C],
@@ -61,7 +54,7 @@ async def gather(
     limit: int | None = None,
 ) -> tuple[A, B, C]: ...
 @overload
-async def gather(
+async def gather[A, B, C, D](
     a: Awaitable[A],
     b: Awaitable[B],
     c: Awaitable[C],
@@ -72,11 +65,11 @@ async def gather(
     limit: int | None = None,
 ) -> tuple[A, B, C, D]: ...
 @overload
-async def gather(
+async def gather[A](
     *calls: Awaitable[A], return_exceptions: Literal[False] = False, limit: int | None = None
 ) -> tuple[A, ...]: ...
 @overload
-async def gather(
+async def gather[A](
     *calls: Awaitable[A], return_exceptions: bool, limit: int | None = None
 ) -> tuple[A | Exception, ...]: ...
 def gather(*calls: Any, return_exceptions: bool = False, limit: int | None = None) -> Any:
@@ -121,19 +114,21 @@ def gather(*calls: Any, return_exceptions: bool = False, limit: int | None = Non
 
 
 @overload
-async def first(calls: Iterable[Awaitable[A]], /, *, wait: bool = True) -> tuple[int, A]: ...
+async def first[A](calls: Iterable[Awaitable[A]], /, *, wait: bool = True) -> tuple[int, A]: ...
 @overload
-async def first(a: Awaitable[A], b: Awaitable[B], /, *, wait: bool = True) -> tuple[int, A | B]: ...
+async def first[A, B](
+    a: Awaitable[A], b: Awaitable[B], /, *, wait: bool = True
+) -> tuple[int, A | B]: ...
 @overload
-async def first(
+async def first[A, B, C](
     a: Awaitable[A], b: Awaitable[B], c: Awaitable[C], /, *, wait: bool = True
 ) -> tuple[int, A | B | C]: ...
 @overload
-async def first(
+async def first[A, B, C, D](
     a: Awaitable[A], b: Awaitable[B], c: Awaitable[C], d: Awaitable[D], /, *, wait: bool = True
 ) -> tuple[int, A | B | C | D]: ...
 @overload
-async def first(*calls: Awaitable[A], wait: bool = True) -> tuple[int, A]: ...
+async def first[A](*calls: Awaitable[A], wait: bool = True) -> tuple[int, A]: ...
 def first(*calls: Any, wait: bool = True) -> Any:
     """Run several calls concurrently in a workflow, and wait for the first to end.
 

@@ -1,14 +1,12 @@
 """The call of an inline step: compare it with its entry, or run it and build that entry."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping
 from concurrent.futures import Future
 from contextlib import nullcontext, suppress
 from functools import partial
 from types import FunctionType
-from typing import Any, Final, Protocol, TypeVar, cast
+from typing import Any, Final, Protocol, cast
 
 from awa.core.arguments.details import Details
 from awa.core.context import CURRENT_REPLAY
@@ -55,8 +53,6 @@ from awa.workflows.values.private_attributes import restored
 from awa.workflows.values.same_call import as_recorded
 from awa.workflows.values.storing import are_scalars, call_digest, omitted_in, reason_of, unwrapped
 
-T_co = TypeVar("T_co", covariant=True)
-
 # The pause after a failed attempt of a step begins at one second, and doubles up to this.
 BACKOFF_MAX_S: Final = 3_600.0
 _UNREAD: Final = object()
@@ -76,7 +72,7 @@ class _Options(Protocol):
     def _waits(self) -> bool: ...
 
 
-class Step(Call[T_co]):
+class Step[T](Call[T]):
     """A call of `awa.step`. With `max_attempts`, retried failures are stored as `<key>!<n>`."""
 
     __slots__ = (
@@ -153,7 +149,7 @@ class Step(Call[T_co]):
             replay.refuse(f"step {self.key} takes a transaction", "define it with `async def`")
         return info
 
-    async def _result(self, replay: Replay) -> T_co:
+    async def _result(self, replay: Replay) -> T:
         if not self.has_ended and not self.waiters:
             self._skip_unhandled(replay)
             if (recorded := replay.find(self.key, "step", "failed_step")) is None:
@@ -174,13 +170,13 @@ class Step(Call[T_co]):
         value = self._value
         self._value = _UNREAD
         if entry is None or entry.value is None:
-            return cast("T_co", replay.skipped())
+            return cast("T", replay.skipped())
         try:
             if self._arguments is not None:
                 self._repeat_effects(replay, entry, self._arguments)
             if entry.type == "step":
                 is_read = value is not _UNREAD and not self.reader.annotation.has_factories
-                read: T_co = value if is_read else self._read(replay, entry, entry.value)
+                read: T = value if is_read else self._read(replay, entry, entry.value)
                 return read
             users = unwrapped(self.function), replay.workflow.signature.function
             failure = read_error(entry.value, self.key, users)
@@ -399,7 +395,7 @@ class Step(Call[T_co]):
         timeout_s = self._options._timeout_s
         try:
             result = await (work if timeout_s is None else within(timeout_s, work))
-        except (asyncio.CancelledError, TimeoutError):
+        except asyncio.CancelledError, TimeoutError:
             # Whatever the workflow does next may be meant to undo what the thread is still doing.
             if (calls := still_running(self)) and self.waits:
                 log.warning(

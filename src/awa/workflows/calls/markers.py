@@ -1,7 +1,5 @@
 """`awa.patched`, `awa.on_cancel` and `awa.continue_as_new`: calls that don't wait."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine, Generator
 from typing import Any, NoReturn, cast
 
@@ -61,7 +59,7 @@ def patched(name: str) -> Coroutine[None, None, bool]:
 class _Done:
     """The result of a call that has taken effect already, so that `await` is optional."""
 
-    def __await__(self) -> Generator[Any, None, None]:
+    def __await__(self) -> Generator[Any]:
         yield from ()
 
 

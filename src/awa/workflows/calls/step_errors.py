@@ -1,7 +1,5 @@
 """Store the TerminalError of a step with its attributes, and build it again."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from functools import partial

@@ -1,13 +1,11 @@
 """`awa.step`: a function that runs in the workflow's attempt."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, replace
 from datetime import timedelta
-from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, overload
+from typing import Any, Concatenate, Final, Protocol, overload
 
 from awa.core.checks import check_kind, check_whole_number
 from awa.core.errors import Conflict, NotFound, invalid_field
@@ -15,10 +13,6 @@ from awa.core.json import plain_value
 from awa.core.outcome import DELAY_MAX_S
 from awa.workflows.calls.inline import Step
 from awa.workflows.replay.state import current_replay
-
-P = ParamSpec("P")
-T = TypeVar("T")
-Tx = TypeVar("Tx", bound="_Transaction")
 
 ATTEMPTS_MAX: Final = 1_000
 
@@ -51,7 +45,7 @@ class Steps:
         return "awa.step" if self is step else "awa.step.options(…)"
 
     @overload
-    def __call__(
+    def __call__[Tx: _Transaction, **P, T](
         self,
         function: Callable[Concatenate[Tx, P], Coroutine[Any, Any, T]],
         /,
@@ -59,11 +53,11 @@ class Steps:
         **kwargs: P.kwargs,
     ) -> Coroutine[None, None, T]: ...
     @overload
-    def __call__(
+    def __call__[**P, T](
         self, function: Callable[P, Coroutine[Any, Any, T]], /, *args: P.args, **kwargs: P.kwargs
     ) -> Coroutine[None, None, T]: ...
     @overload
-    def __call__(
+    def __call__[**P, T](
         self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs
     ) -> Coroutine[None, None, T]: ...
     def __call__(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:

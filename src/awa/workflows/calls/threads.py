@@ -1,7 +1,5 @@
 """Track the threads that an inline step starts, because threads can't be cancelled."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable
@@ -9,12 +7,10 @@ from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from awa.core.interpreter.cycles import frames_of, free_unused
 from awa.core.support.cleanups import CLEANUPS
-
-T = TypeVar("T")
 
 
 class RunningStep(Protocol):
@@ -31,7 +27,7 @@ class RunningStep(Protocol):
 CURRENT_STEP: Final[ContextVar[RunningStep | None]] = ContextVar("awa_step", default=None)
 
 
-def watched(call: Callable[[], T]) -> Callable[[], T]:
+def watched[T](call: Callable[[], T]) -> Callable[[], T]:
     """Return a call for a thread, whose end the current step can wait for."""
     if (step := CURRENT_STEP.get()) is None:
         return call

@@ -1,12 +1,10 @@
 """`awa.sleep` and `awa.receive`, and what all calls have in common."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine, Generator, Mapping, Sequence
 from datetime import timedelta
 from functools import partial
 from math import inf
-from typing import Any, Final, Generic, NoReturn, TypeVar, cast, overload
+from typing import Any, Final, NoReturn, cast, overload
 
 from pydantic_core import to_json
 
@@ -22,9 +20,6 @@ from awa.workflows.replay.state import UNHANDLED, Replay, current_replay
 from awa.workflows.replay.wait import RECORDED_S, Wait
 from awa.workflows.values.storing import Reader, reader_of
 
-T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
-
 # A signal that can't be read is tried again after a tenth of its age, within these limits.
 REREAD_MIN_S: Final = 30.0
 REREAD_MAX_S: Final = 3_600.0
@@ -32,7 +27,7 @@ REREAD_MAX_S: Final = 3_600.0
 log = Log("awa.worker")
 
 
-class Call(Wait[Replay], Generic[T_co]):
+class Call[T](Wait[Replay]):
     """A call in a workflow. Like a `Child`, it gets its key before it is awaited."""
 
     __slots__ = ("__weakref__", "name")
@@ -51,13 +46,13 @@ class Call(Wait[Replay], Generic[T_co]):
     def __repr__(self) -> str:
         return f"<step {self.key}>"
 
-    def __await__(self) -> Generator[Any, None, T_co]:
+    def __await__(self) -> Generator[Any, None, T]:
         replay = current_replay(f"step {self.key}")
         replay.enter(self.key)
         replay.unawaited.pop(self.key, None)
         return self._result(replay).__await__()
 
-    async def _result(self, replay: Replay) -> T_co:
+    async def _result(self, replay: Replay) -> T:
         raise NotImplementedError
 
     def note_left(self, replay: Replay) -> None:
@@ -149,7 +144,7 @@ def seconds_of(replay: Replay, key: str, duration: object) -> float:
     return max(seconds, 0.0)
 
 
-class _Receive(Call[T_co]):
+class _Receive[T](Call[T]):
     """A call of `awa.receive`. It consumes a signal only when it ends, not if it loses a race."""
 
     __slots__ = (
@@ -181,7 +176,7 @@ class _Receive(Call[T_co]):
             remedy = "pass a name, and a type such as a dataclass or a pydantic model"
             replay.refuse(f"step {self.key} can't receive a signal: {problem}", remedy)
 
-    async def _result(self, replay: Replay) -> T_co:
+    async def _result(self, replay: Replay) -> T:
         for branch in replay.branch.lineage():
             branch.signal = None
         if not self.has_ended and not self.waiters:
@@ -192,7 +187,7 @@ class _Receive(Call[T_co]):
             if began is None and self._end is None:
                 self._begin(replay)
         if not await replay.events.wait_for([self]):
-            return cast("T_co", replay.skipped())
+            return cast("T", replay.skipped())
         assert self._end is not None
         if self._end.type == "timeout":
             replay.passed_s = max(replay.passed_s, self._until_s or 0)
@@ -202,7 +197,7 @@ class _Receive(Call[T_co]):
             # Entries from older releases use the type alone to decode a payload.
             classes = self._end.classes if self._end.function else None
             read = partial(self._reader.read_payload, classes=classes, is_new=False)
-            payload: T_co = with_defaults(
+            payload: T = with_defaults(
                 replay, self.key, self._reader, self._end.value or "null", read
             )
         except ValueError as problem:
@@ -316,7 +311,7 @@ class _Receive(Call[T_co]):
 
 
 @overload
-def receive(
+def receive[T](
     name: str, payload_type: type[T], *, timeout: float | timedelta | None = None
 ) -> Coroutine[None, None, T]: ...
 @overload

@@ -4,8 +4,6 @@ All run in the asyncio task of the attempt, and only one at a time. So the order
 decides in which order their code runs.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator, Hashable, Iterator, Sequence
@@ -16,14 +14,13 @@ from types import coroutine
 from typing import Any, Final
 from weakref import WeakSet
 
-from awa.core.interpreter.frames import IN_OTHER_TASK, primitive_of, take_over, timeouts_in
-from awa.workflows.errors import Stopped, Suspended, WorkflowError
+from awa.core.interpreter.frames import primitive_of, take_over, timeouts_in
+from awa.workflows.errors import Stopped, Suspended
 from awa.workflows.journal import Entry
 
 # After this many turns, the branches let the event loop run.
 CHUNK_TURNS: Final = 1_000
 # `asyncio.wait_for` needs this many turns of the event loop for a call that doesn't have to wait.
-WAIT_FOR_TURNS: Final = 3
 _PARKED: Final = object()
 _SHOWN: Final = object()
 
@@ -87,7 +84,7 @@ class Group:
 
 
 @coroutine
-def _yield(value: object) -> Generator[Any, None, None]:
+def _yield(value: object) -> Generator[Any]:
     try:
         yield value
     finally:
@@ -113,7 +110,6 @@ class Branches:
         self.waits_for_cancelled = True  # false while a race with `wait=False` cancels its losers
         self.on_suspend: Callable[[Branch], None] | None = None
         self.is_stopped = False
-        self.refusal: WorkflowError | None = None
         self.cancellation: asyncio.CancelledError | None = None  # that a branch has caught
         task = asyncio.current_task()
         assert task is not None
@@ -214,8 +210,6 @@ class Branches:
                     branch.throw = error
             elif self.is_stopped or (primitive := primitive_of(branch.body, yielded)) is None:
                 await self._wait_outside(branch, yielded)
-            elif primitive is IN_OTHER_TASK:
-                await self._refuse_wait_for(branch, yielded)
             else:
                 take_over(yielded)
                 self.lines.setdefault(primitive, deque()).append(branch)
@@ -224,19 +218,6 @@ class Branches:
                     self.on_suspend(branch)
                 break
         throw = yielded = None  # the tracebacks of their errors refer to this frame
-
-    async def _refuse_wait_for(self, branch: Branch, future: asyncio.Future[Any]) -> None:
-        """Stop, unless the lock or the like is free."""
-        take_over(future)
-        for _ in range(WAIT_FOR_TURNS):
-            await self.guarded(asyncio.sleep(0))
-        if not future.done():
-            branch.throw = asyncio.CancelledError()
-            self.refusal = WorkflowError(
-                "asyncio.wait_for would keep the other branches from ending its wait",
-                hint="write `async with asyncio.timeout(…)`; then retry the workflow",
-            )
-            self.is_stopped = True
 
     async def _wait_outside(self, branch: Branch, future: Any) -> None:
         """Wait for time or I/O. The branch keeps its turn, because the end isn't recorded."""
@@ -335,7 +316,7 @@ class Branches:
 
     def forget_ends(self) -> None:
         """Drop the results and errors of the branches, and their links to each other."""
-        self.cancellation = self.refusal = None
+        self.cancellation = None
         for branch in self._ended:
             branch.result = branch.error = branch.group = branch.context = branch.awaited = None
 

@@ -4,8 +4,6 @@ It only continues when their handlers have ended, so no refund comes before its 
 stops, which frees its slot. While a step of another branch runs, it waits in place.
 """
 
-from __future__ import annotations
-
 import asyncio
 from math import inf
 from typing import Any, Final, Protocol

@@ -8,8 +8,6 @@ An expiry that fails the attempt is *voided*, so that the next attempt restarts 
 of these entries are stored in journals, so their format must never change.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import defaultdict

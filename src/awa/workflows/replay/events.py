@@ -4,14 +4,12 @@ The events that a replay is the first to deliver form a round, which is recorded
 that they cause. A workflow with a single branch has no choice, and records only its timeouts.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Sequence
 from heapq import heappop, heappush
 from itertools import count
 from math import inf
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from pydantic_core import to_json
 
@@ -27,13 +25,11 @@ from awa.workflows.replay.late_signals import (
 )
 from awa.workflows.replay.wait import ENDED_S, RECORDED_S, Wait
 
-R = TypeVar("R", bound=ListeningReplay)
-
 # In a round, it precedes the key of a call that returned without giving up its turn.
 _AT_ONCE: Final = "="
 
 
-class Events(Generic[R]):
+class Events[R: ListeningReplay]:
     """The waits of a replay's branches."""
 
     def __init__(self, replay: R, journal: Journal) -> None:

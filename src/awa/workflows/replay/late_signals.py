@@ -5,12 +5,10 @@ for signals before a timer ends a `receive`. If the workflow then ends, it polls
 later senders are refused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from itertools import takewhile
 from math import inf
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from awa.core.logs import Log
 from awa.workflows.replay.branches import Branch
@@ -35,9 +33,6 @@ class ListeningReplay(ReplayState, Protocol):
 
     @property
     def can_poll(self) -> bool: ...
-
-
-R = TypeVar("R", bound=ListeningReplay)
 
 
 class AwaitedSignals:
@@ -109,7 +104,7 @@ class AwaitedSignals:
             self.held_until_s = max(replay.clock(), replay.due_s) + POLL_INTERVAL_S
 
 
-def signalled(replay: R, branches: Iterable[Branch]) -> Wait[R] | None:
+def signalled[R: ListeningReplay](replay: R, branches: Iterable[Branch]) -> Wait[R] | None:
     """Return the receive with the oldest signal among the branches that a timer may cancel.
 
     It wins over the timer even if the signal is late, because Awa has already accepted the signal.
@@ -121,7 +116,7 @@ def signalled(replay: R, branches: Iterable[Branch]) -> Wait[R] | None:
     return min(ready, key=lambda wait: wait.due_s(replay) or 0, default=None)
 
 
-def signalled_rival(replay: R, wait: Wait[R]) -> Wait[R] | None:
+def signalled_rival[R: ListeningReplay](replay: R, wait: Wait[R]) -> Wait[R] | None:
     """Return the receive that comes before this call, if that is a timer in a race."""
     if not replay.open_races or not wait.is_timer(replay):
         return None

@@ -5,8 +5,6 @@ of an original. A kept call that differs from its entry is accepted if it equals
 replay as that original.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from datetime import UTC, datetime

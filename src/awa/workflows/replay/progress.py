@@ -1,7 +1,5 @@
 """Keep a replay from taking its job's progress back to earlier values."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cached_property
 from typing import Any

@@ -1,7 +1,5 @@
 """The interfaces between a replay, its parts and its attempt."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any, Literal, NoReturn, Protocol, TypeAlias
 

@@ -4,8 +4,6 @@ A replay collects new entries, and leaves writing them to its host. Without a ho
 which steps would run.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sys
@@ -300,7 +298,7 @@ class Replay:
 
     def _raise_again(self) -> None:
         """Keep `finally` blocks from starting anything while the workflow unwinds."""
-        if self.outcome is not None or self.branches.refusal is not None:
+        if self.outcome is not None:
             raise Suspended if self.outcome == "waiting" else Stopped
 
     def find(self, key: str, *types: str) -> Entry | None:

@@ -1,7 +1,5 @@
 """Recorded calls that a replay hasn't reached."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property

@@ -1,21 +1,17 @@
 """The base class of the calls that a branch can wait for."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import ClassVar, Final, Generic, TypeVar
+from typing import ClassVar, Final
 
 from awa.workflows.replay.branches import Branch
 from awa.workflows.replay.protocols import ReplayState
-
-R = TypeVar("R", bound=ReplayState)
 
 # Due times for calls that ended at an unknown time. Calls with a recorded end come first.
 RECORDED_S: Final = -1.0
 ENDED_S: Final = 0.0
 
 
-class Wait(Generic[R]):
+class Wait[R: ReplayState]:
     """A call that branches can wait for. It ends once. `R` is the type of its replay."""
 
     __slots__ = ("has_ended", "is_skipped", "key", "waiters")

@@ -1,7 +1,5 @@
 """A workflow keeps its concurrency key until it ends, so no job that it waits for can have it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

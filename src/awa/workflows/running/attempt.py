@@ -1,7 +1,5 @@
 """Run one attempt of a workflow: load the journal, replay, record, and end or snooze."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Mapping, Sequence

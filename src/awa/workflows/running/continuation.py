@@ -1,7 +1,5 @@
 """The records of workflows that are written in the transaction that ends an attempt."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any

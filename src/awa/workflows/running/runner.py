@@ -2,8 +2,6 @@
 and decide how it has ended.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Iterator
@@ -42,7 +40,7 @@ async def run_replay(replay: Replay) -> Replay:
     if not can_read_frames():
         raise AwaError(
             f"Awa can't replay workflows on this version of Python: {sys.version}",
-            hint="upgrade Awa, or run this worker on Python 3.11 to 3.15",
+            hint="upgrade Awa, or run this worker on Python 3.14 or 3.15",
         )
     drop_repeated_lines()
     token = CURRENT_REPLAY.set(replay)
@@ -163,8 +161,6 @@ class _Runner:
         with suppress(Stopped):
             while True:
                 await replay.branches.run()
-                if replay.branches.refusal is not None:
-                    replay.note_stop(replay.branches.refusal)
                 if replay.outcome or replay.branches.root.has_ended or not await self._advance():
                     break
         if replay.up_to_losers and replay.outcome is None:

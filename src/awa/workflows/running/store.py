@@ -4,8 +4,6 @@ Requests accumulate while the previous batch is in flight. So a lone workflow ne
 batch to fill, and batches grow under load.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -14,7 +12,7 @@ from contextvars import Context
 from copy import deepcopy
 from dataclasses import replace
 from datetime import datetime
-from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
+from typing import Any, Final, NamedTuple, Protocol
 from uuid import UUID
 
 from psycopg.errors import LockNotAvailable
@@ -33,9 +31,6 @@ from awa.core.support.waiting import Backoff
 from awa.core.tasks.prepare import NewJob
 from awa.workflows.journal import Entry, Journal, Signal, children_in_order, load_journals
 from awa.workflows.running.ancestor_keys import refuse_ancestor_keys
-
-Q = TypeVar("Q")
-R = TypeVar("R")
 
 BATCH_MAX_WORKFLOWS: Final = 500
 # A fan-out with more children has a transaction of its own, so that it delays no other workflow.
@@ -110,7 +105,7 @@ class Store(Protocol):
         """
 
 
-class _Batches(Generic[Q, R]):
+class _Batches[Q, R]:
     """Sends requests together."""
 
     def __init__(self, send: Callable[[list[Q]], Awaitable[Sequence[R]]]) -> None:

@@ -1,22 +1,18 @@
 """The journals of a worker's workflows."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from awa.core.db.pool import Pool
 from awa.workflows.journal import Entry
 from awa.workflows.running.store import DatabaseStore, Owner, RunnableStep
 
-T = TypeVar("T")
-
 
 class Repeat(Protocol):
     """Runs a call, and repeats it while the database is busy."""
 
-    async def __call__(
+    async def __call__[T](
         self, pool: Pool, call: Callable[[], Awaitable[T]], *, is_idempotent: bool = False
     ) -> T: ...
 

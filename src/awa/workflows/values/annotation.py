@@ -1,7 +1,5 @@
 """What an annotation does to a value on its way through JSON."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -80,7 +78,9 @@ class Annotation:
                 fields | _validated_defaults(original, read), fields_of(read)
             )
         if isinstance(original, _SEQUENCES) and isinstance(read, _SEQUENCES):
-            return len(original) == len(read) and all(map(self.accepts, original, read))
+            return len(original) == len(read) and all(
+                map(self.accepts, original, read, strict=True)
+            )
         if isinstance(original, Mapping) and isinstance(read, Mapping):
             return self._accepts_mapping(original, read)
         if isinstance(original, set | frozenset) and isinstance(
@@ -98,7 +98,7 @@ class Annotation:
             values = (self.accepts(original[key], read[key]) for key in keys)
         else:
             keys = list(original)
-            values = map(self.accepts, original.values(), read.values())
+            values = map(self.accepts, original.values(), read.values(), strict=True)
         return len(keys) == len(read) and self._accepts_members(keys, read) and all(values)
 
     def _accepts_members(self, original: Iterable[Any], read: Iterable[Any]) -> bool:

@@ -1,7 +1,5 @@
 """Record how a step changes its arguments, and repeat the changes in later replays."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress

@@ -4,8 +4,6 @@ Pydantic reads a field that is annotated as plain `BaseModel` as an instance of 
 without any content. Journals of open workflows may have such results.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 

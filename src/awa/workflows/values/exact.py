@@ -1,7 +1,5 @@
 """Compare a value with what comes back from its JSON, classes included."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import datetime
@@ -26,7 +24,7 @@ def is_same(original: Any, read: Any) -> bool:
     if kind in _SCALARS:
         return bool(original == read)
     if isinstance(original, list | tuple):
-        return len(original) == len(read) and all(map(is_same, original, read))
+        return len(original) == len(read) and all(map(is_same, original, read, strict=True))
     if isinstance(original, set | frozenset | Mapping):
         keys = {key: key for key in read}
         if len(original) != len(keys) or not all(is_same(k, keys.get(k, keys)) for k in original):

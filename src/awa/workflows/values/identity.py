@@ -1,7 +1,5 @@
 """Describe the functions of inline steps, and tell them apart in all processes and deploys."""
 
-from __future__ import annotations
-
 import inspect
 import sys
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Read a job's result outside a workflow, from its JSON and its notes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Read results and payloads as a type, by the same rules as the arguments of a job."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -6,8 +6,6 @@ of a file that only this process has. An object that the workflow finds through 
 closure outlives the replay, so it needs no warning.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import deque
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Describe the payload of a signal. Its sender doesn't know the type that the workflow reads."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from contextlib import suppress

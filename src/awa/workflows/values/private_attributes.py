@@ -5,8 +5,6 @@ An attribute is only recorded if a replay wouldn't recreate it. An attribute wit
 such as a connection, keeps the value that the model gives it.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, TypeAlias

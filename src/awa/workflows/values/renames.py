@@ -1,7 +1,5 @@
 """The names that a recorded call of a task may have had; see `sql/renames.sql`."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any

@@ -4,14 +4,12 @@ The journal only has a digest, which workers of all releases must compute alike.
 mismatch, a replay tries the other spellings of its call.
 """
 
-from __future__ import annotations
-
-import inspect
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain, combinations, islice
 from typing import Any, Final, TypeAlias
 
+from awa.core.support.annotations import signature_of
 from awa.workflows.values.storing import call_digest, combined, digest_of
 
 Arguments: TypeAlias = tuple[tuple[Any, ...], Mapping[str, Any]]
@@ -29,7 +27,7 @@ def as_recorded(
     positions = []
     defaults = {}
     with suppress(ValueError, TypeError):  # some built-in functions have no signature
-        parameters = inspect.signature(function).parameters.values()
+        parameters = signature_of(function).parameters.values()
         positions = [
             param.name for param in parameters if param.kind <= param.POSITIONAL_OR_KEYWORD
         ]

@@ -1,11 +1,8 @@
 """Digests of arguments, and the values that a journal stores."""
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 import json
-import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import date, datetime, timedelta
@@ -15,7 +12,17 @@ from functools import lru_cache, partial
 from hashlib import blake2b
 from operator import itemgetter
 from types import FunctionType, SimpleNamespace, UnionType
-from typing import Any, Final, NamedTuple, TypeAlias, Union, get_args, get_origin, get_type_hints
+from typing import (
+    Any,
+    Final,
+    ForwardRef,
+    NamedTuple,
+    TypeAlias,
+    Union,
+    get_args,
+    get_origin,
+    get_type_hints,
+)
 from uuid import UUID
 from weakref import WeakKeyDictionary
 
@@ -37,6 +44,7 @@ from awa.core.engine.working.results import UnstorableValue, encode_value
 from awa.core.job import Job
 from awa.core.json import plain_value
 from awa.core.outcome import Cancel, RetryAfter, Snooze, WaitForCallback
+from awa.core.support.annotations import annotations_of, signature_of
 from awa.workflows.definition import Workflow
 from awa.workflows.values.annotation import Annotation
 from awa.workflows.values.empty_models import empty_models
@@ -51,7 +59,6 @@ from awa.workflows.values.exact import (
 from awa.workflows.values.json_type import JsonType
 from awa.workflows.values.private_attributes import differences, private_of, put_private
 from awa.workflows.values.typed import build, rebuild
-from awa.workflows.values.typed_dicts import with_usable_typed_dicts
 from awa.workflows.values.unknown_fields import fields_by_key, unknown_keys
 
 CACHED_MAX_FUNCTIONS: Final = 2_048
@@ -148,13 +155,6 @@ class Stored(NamedTuple):
     value: Any
 
 
-def _usable(hint: Any) -> Any:
-    try:
-        return hint if sys.version_info >= (3, 12) else with_usable_typed_dicts(hint, {})
-    except NameError as problem:
-        raise ValueError(f"the type of a key can't be resolved: {problem}") from None
-
-
 class Reader:
     """Reads stored values as a type. Its methods raise ValueError, without quoting the value."""
 
@@ -167,12 +167,9 @@ class Reader:
         self._members = members if self._is_typed else [*_TAGGED.values(), tuple]
         self._name = hint.__name__ if isinstance(hint, type) else str(hint)
         try:
-            self._type = JsonType(_usable(hint), self._name)
-        except pydantic.PydanticUserError as problem:
-            reason = ""
-            if problem.code == "typed-dict-version":  # in a field of another class
-                reason = " before Python 3.12, unless its TypedDict is from typing_extensions"
-            raise ValueError(f"the type {self._name} has no JSON form{reason}") from None
+            self._type = JsonType(hint, self._name)
+        except pydantic.PydanticUserError:
+            raise ValueError(f"the type {self._name} has no JSON form") from None
         self.adapter = self._type.adapter
         self.read = self._type.read
         self.omitted_keys = self._type.omitted_keys
@@ -405,13 +402,15 @@ def describe(function: Callable[..., Any], workflow: Workflow) -> tuple[Reader, 
     inner = unwrapped(function)
     # By its code, because a function inside a workflow is a new object in each replay.
     code = getattr(inner, "__code__", None)
-    hints = getattr(inner, "__annotations__", None) if code is not None else None
+    hints = annotations_of(inner) if code is not None else None
     if not hints:
         return reader_of(Any), False
     key = (code, hints.get("return"), type(function))
     if (cached := workflow.steps.get(key)) is None:
-        first = next(iter(inspect.signature(function).parameters.values()), None)
+        first = next(iter(signature_of(function).parameters.values()), None)
         annotation = None if first is None else first.annotation
+        if isinstance(annotation, ForwardRef):
+            annotation = annotation.__forward_arg__
         if isinstance(annotation, str):  # it may be imported for type checkers only
             takes = annotation == "awa.Transaction" or _is_transaction(
                 inner.__globals__.get(annotation)
@@ -433,7 +432,7 @@ def _is_transaction(hint: object) -> bool:
 def result_reader(function: Any, names: Mapping[str, Any]) -> Reader:
     """Return the reader for the return annotation of a function. Raises ValueError."""
     inner = unwrapped(function)
-    written = getattr(inner, "__annotations__", {}).get("return", Any)
+    written = annotations_of(inner).get("return", Any)
     holder = SimpleNamespace(__annotations__={"it": written})
     try:
         hints = get_type_hints(holder, getattr(inner, "__globals__", {}), names, True)

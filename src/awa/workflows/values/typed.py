@@ -1,7 +1,5 @@
 """Store a value that has no annotation, together with the names of its classes."""
 
-from __future__ import annotations
-
 import dataclasses
 import sys
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """An attempt: its states, what its handler has reported, and what it needs of the worker."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from abc import ABC, abstractmethod
@@ -10,7 +8,7 @@ from copy import deepcopy
 from datetime import datetime
 from enum import Enum, StrEnum, auto
 from time import monotonic
-from typing import Any, Final, NamedTuple, NoReturn, Protocol, TypeAlias, TypedDict, TypeVar
+from typing import Any, Final, NamedTuple, NoReturn, Protocol, TypeAlias, TypedDict
 from uuid import UUID
 
 from awa.apps.worker.attempts.follow_ups import make_follow_up
@@ -34,9 +32,6 @@ from awa.core.query.redaction.masking import DEFAULT_MASK, Mask
 from awa.core.tasks.prepare import NewJob
 from awa.core.tasks.task import Task, Tasks
 from awa.core.telemetry import tracing
-
-A = TypeVar("A")
-T = TypeVar("T")
 
 # The metadata key for the progress of an unfinished job's last attempt; see awa.with_progress.
 PROGRESS_KEY: Final = "_awa_progress"
@@ -351,7 +346,7 @@ class Attempt:
         """Keep a result of the process pool with its notes, while middleware has its JSON value."""
         self.encoded_result = result
 
-    def read_args(self, task: Task[A]) -> A:
+    def read_args[A](self, task: Task[A]) -> A:
         """Return the job's arguments. Raises ValueError for a job that can't be read."""
         args = self.row.args
         if type(args) is not str and isinstance(args, Inexact):
@@ -492,7 +487,7 @@ class AttemptCallbacks(Protocol):
 
     async def wait(self, attempt: Attempt, callback: object) -> Any: ...
 
-    def from_thread(self, coroutine: Coroutine[Any, Any, T]) -> T: ...
+    def from_thread[T](self, coroutine: Coroutine[Any, Any, T]) -> T: ...
 
 
 class WorkerLedger(Ledger[Attempt]):

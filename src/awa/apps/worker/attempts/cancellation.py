@@ -1,7 +1,5 @@
 """Stop attempts because of deadlines, timeouts, and decisions of the database."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Iterable

@@ -5,8 +5,6 @@ claimed job, and `crash_records.py` for a job whose process has died. If the who
 awa.judge_lost decides in the database.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import Final, NamedTuple
 

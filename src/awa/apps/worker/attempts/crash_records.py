@@ -1,7 +1,5 @@
 """The crashes that a job's errors record. The rescue writes them: see awa.judge_lost."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from datetime import datetime
@@ -33,7 +31,7 @@ def crashes_of(row: ClaimedJob) -> Crashes:
     try:
         if datetime.fromisoformat(errors[-1]["at"]).timestamp() < row.run_at_s - REMEMBERED_S:
             return Crashes()
-    except (LookupError, TypeError, ValueError):  # none, or written by another program
+    except LookupError, TypeError, ValueError:  # none, or written by another program
         return Crashes()
     number = round(errors[-1]["crashes"])
     longest_s = max(_number(error.get("duration_s")) for error in errors[-number:])

@@ -3,8 +3,6 @@
 The limit is part of a job's metadata, so that claims, and jobs without a limit, do no work for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from time import monotonic
 from typing import Any, Final

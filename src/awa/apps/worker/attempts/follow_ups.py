@@ -4,8 +4,6 @@ A handler adds them with `job.follow_up(…)`, and a task with `on_completed` an
 are checked at once and kept with the attempt. If the attempt ends in another way, they are dropped.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import Any

@@ -5,8 +5,6 @@ checkpoint, or between the steps of a workflow, isn't. Both jobs start again in 
 the interrupted one must not start twice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable
 from datetime import UTC, datetime
 from time import monotonic

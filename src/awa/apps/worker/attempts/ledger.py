@@ -1,11 +1,9 @@
 """The record of a process's claims and open attempts, from which a rescue finds its jobs."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator
 from datetime import datetime, timedelta
 from itertools import count
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Final, Protocol
 from uuid import UUID
 
 from awa.apps.worker.attempts.starts import StartPage
@@ -22,10 +20,7 @@ class Entry(Protocol):
     cell: int
 
 
-AttemptT = TypeVar("AttemptT", bound=Entry)
-
-
-class Ledger(Generic[AttemptT]):
+class Ledger[AttemptT: Entry]:
     """The attempts of one registration of this process. They are void after `declare_dead`.
 
     If this process dies, a rescue looks for its attempts among the claims since `open_since`. So

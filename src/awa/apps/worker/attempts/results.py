@@ -1,7 +1,5 @@
 """The result of an attempt, as the worker reports it to the database."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple, Protocol
 from uuid import UUID

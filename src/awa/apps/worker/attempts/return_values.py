@@ -4,8 +4,6 @@ The handler's work is done, so the job completes whatever the value is. If JSON 
 notes beside the result tell its readers how to restore it, or that they must raise an error.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass

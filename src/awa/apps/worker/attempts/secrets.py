@@ -1,7 +1,5 @@
 """Keep the hidden values of a job out of its errors, which everybody may read."""
 
-from __future__ import annotations
-
 from awa.apps.worker.attempts.attempt import Attempt
 from awa.apps.worker.attempts.results import AttemptResult
 from awa.core.query.redaction.masking import hide_in_error

@@ -1,7 +1,5 @@
 """Find the line of application code that a handler is running, or that raised an error."""
 
-from __future__ import annotations
-
 import asyncio
 import linecache
 import os

@@ -4,8 +4,6 @@ The memory begins with a table of runtime ids, because a process has a runtime i
 fleet. Cells follow. Each is 0, or holds a row of that table and the position of an attempt.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import sys

@@ -5,8 +5,6 @@ attempt, and waits until a worker that knows the kind starts (awa.promote_known)
 worker can't be recognised, the job also becomes due again, after a growing delay.
 """
 
-from __future__ import annotations
-
 import random
 from datetime import datetime
 from time import monotonic

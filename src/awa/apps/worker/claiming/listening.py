@@ -4,8 +4,6 @@ Behind a pooler in transaction mode, LISTEN succeeds but nothing arrives. So a n
 tested with a message first. It stays open either way, because it is also the reserved connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

@@ -4,8 +4,6 @@
 decides which of them claims next. A claim takes only such jobs, and no more than can start.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Collection, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The loop of one queue: wait for a free slot, claim jobs, pass them to the runners, sleep."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Container

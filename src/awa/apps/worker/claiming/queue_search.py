@@ -7,8 +7,6 @@ queues a limit rule has room, and which kinds are left to a worker that names th
 core/schema/functions/claiming/own_kinds.sql.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass, field

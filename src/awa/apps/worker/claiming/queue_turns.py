@@ -1,7 +1,5 @@
 """The queues that share one set of slots take turns, so that none of them starves."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection
 from dataclasses import dataclass

@@ -14,8 +14,6 @@ and knows whose turn each one is without a further message.
 A worker that isn't in the line claims for every notification.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine, Mapping
 from time import monotonic

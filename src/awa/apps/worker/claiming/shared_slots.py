@@ -5,8 +5,6 @@ within `min_workers` and `max_workers`. Slots that a queue doesn't need are lent
 for its `min_workers`. Running jobs are never interrupted: lent slots return when they are free.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

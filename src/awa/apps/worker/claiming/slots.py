@@ -9,8 +9,6 @@ limit that counts claimed jobs, or if queues share slots.
 `prefetch_timer.py` limits how long these jobs wait, and `shared_slots.py` divides shared slots.
 """
 
-from __future__ import annotations
-
 import asyncio
 from time import monotonic
 from typing import Final

@@ -4,8 +4,6 @@ Its jobs run in a process of their own if they can. Otherwise its first job runs
 and the kind is held back if that crashes the worker too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

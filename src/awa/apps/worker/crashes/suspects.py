@@ -5,8 +5,6 @@ alone. Unless it gets a process of its own (see `containment`), the worker then 
 first lets its other jobs end. See docs/internals/workers.md#crashing-jobs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

@@ -4,8 +4,6 @@ A `timeout` ends an async handler, but not its call of `asyncio.to_thread`. The 
 next job, so nothing else limits the number of such threads.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Collection

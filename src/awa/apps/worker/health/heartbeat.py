@@ -8,8 +8,6 @@ heartbeat leaves out are stranded, and the leader rescues them.
 Heartbeats also release the keys and retries that wait for a handler which has stopped.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress

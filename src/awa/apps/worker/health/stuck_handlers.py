@@ -3,8 +3,6 @@
 The worker's row in awa.runtimes has the result, for `awa doctor` and the console.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Iterable
 from time import monotonic

@@ -12,8 +12,6 @@ connection then serves to replace them.
 Another thread finds and logs the cause. Neither waits for the log, which may be that cause.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -6,8 +6,6 @@ asks for `load` and `stack`, and sends `run` and `stop`. The process asks for a 
 methods, and sends the handler's reports and `ended`. Both receive None after the last message.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import pickle

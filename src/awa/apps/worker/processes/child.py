@@ -3,8 +3,6 @@
 The methods of the job run in the worker, so this process needs no database connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """Remember how often the processes of each kind have died, as evidence for `crash_decision`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from time import monotonic
 from typing import Final

@@ -5,8 +5,6 @@ also drops slots and causes, and gives up at the first lock or socket. So each a
 separately, and only the values that can't leave their process are replaced.
 """
 
-from __future__ import annotations
-
 import io
 import pickle
 import pkgutil

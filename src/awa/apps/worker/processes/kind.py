@@ -4,8 +4,6 @@ Unlike a process of the pool, a kind's process runs many jobs at once, with thei
 kind that is suspected wrongly works as before. `kind_child.py` is the other side.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Sequence

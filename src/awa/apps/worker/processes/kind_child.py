@@ -14,7 +14,7 @@ import sys
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 from uuid import UUID
 
 from awa.apps.worker.attempts.attempt import Attempt, StopReason, WorkerLedger
@@ -45,7 +45,6 @@ from awa.core.telemetry.job_logs import watch_logs
 if TYPE_CHECKING:
     from awa.apps.worker.support.workflow_parts import Entry, Owner, RunnableStep
 
-T = TypeVar("T")
 
 ALIVE_INTERVAL_S: Final = 1.0
 
@@ -210,7 +209,7 @@ class _Worker:
     async def wait(self, attempt: Attempt, callback: object) -> Any:
         return await self._call("wait", callback)
 
-    def from_thread(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def from_thread[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         return from_thread(self._loop, coroutine)
 
     def continues_at_once(self) -> bool:

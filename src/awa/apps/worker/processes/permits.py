@@ -4,8 +4,6 @@ A handler that waits for another job doesn't count towards the size of the pool,
 may need a process too. Awaited jobs go first, so that few processes are started just to wait.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Callable

@@ -3,8 +3,6 @@
 Each process runs one handler at a time, so killing it affects no other job.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """Pass the result or the exception of a call to another process."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
 from typing import Any, NamedTuple

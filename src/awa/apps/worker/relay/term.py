@@ -1,7 +1,5 @@
 """The steps of one process as the relay, from taking the lease to leaving it."""
 
-from __future__ import annotations
-
 from awa.core.db import run
 from awa.core.db.run import Borrow, Row
 

@@ -1,7 +1,5 @@
 """Ended attempts on their way to the database."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Final, cast
 

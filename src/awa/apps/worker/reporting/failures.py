@@ -4,8 +4,6 @@ The first failures with the same cause are logged one by one, with their traceba
 line per interval counts them, so that a broken dependency doesn't flood the log.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Iterable

@@ -7,8 +7,6 @@ invalid attempt, which then ends without the data that it reported. An unexpecte
 in the same way, after a few more tries.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect
 from collections import defaultdict, deque

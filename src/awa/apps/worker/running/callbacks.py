@@ -11,7 +11,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Coroutine, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 from uuid import UUID, uuid4
 
 from awa.apps.worker.support.pacing import Retry, patiently
@@ -35,8 +35,6 @@ from awa.core.support.waiting import Backoff, wait
 if TYPE_CHECKING:
     from awa.apps.worker.attempts.attempt import Attempt
 
-
-T = TypeVar("T")
 
 POLL_FIRST_S: Final = 0.2
 POLL_MAX_S: Final = 5.0
@@ -97,7 +95,7 @@ class CallbackClient:
                     )
                 await wait(answered, min(pause.advance(), response["left_s"]))
 
-    def from_thread(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def from_thread[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the event loop for a handler that runs in a thread."""
         return from_thread(self._loop, coroutine)
 

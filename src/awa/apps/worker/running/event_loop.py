@@ -1,14 +1,12 @@
 """Protect an event loop that belongs to a worker alone from the mistakes of handlers."""
 
-from __future__ import annotations
-
 import asyncio
 import operator
 from collections.abc import Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from threading import get_ident
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from awa.apps.worker.running.job import RunningJob
 from awa.apps.worker.running.sqlalchemy_sessions import ThreadSessions
@@ -18,8 +16,6 @@ from awa.apps.worker.support.workflow_parts import watched
 from awa.core.job import CURRENT_JOB
 from awa.core.support.cleanups import CLEANUPS
 
-T = TypeVar("T")
-
 AWAITED_CALLS_MAX: Final = 100
 LAST_TASKS_S: Final = 1.0
 
@@ -27,7 +23,7 @@ LAST_TASKS_S: Final = 1.0
 _abandoned: Final[set[asyncio.Task[Any]]] = set()
 
 
-def run_worker_loop(main: Coroutine[Any, Any, T]) -> T:
+def run_worker_loop[T](main: Coroutine[Any, Any, T]) -> T:
     """Run `main` like `asyncio.run`, in a process that leaves Ctrl-C to its supervisor.
 
     asyncio ends the event loop if any task raises SystemExit or KeyboardInterrupt. This function
@@ -45,11 +41,11 @@ def run_worker_loop(main: Coroutine[Any, Any, T]) -> T:
         CLEANUPS.finish()
 
 
-def _finish(task: asyncio.Task[T]) -> T:
+def _finish[T](task: asyncio.Task[T]) -> T:
     while True:
         try:
             return task.get_loop().run_until_complete(task)
-        except (SystemExit, KeyboardInterrupt):
+        except SystemExit, KeyboardInterrupt:
             if task.done():
                 return task.result()
 
@@ -62,7 +58,7 @@ async def _cancel_other_tasks() -> set[asyncio.Task[Any]]:
     return (await asyncio.wait(others, timeout=LAST_TASKS_S))[1] if others else set()
 
 
-async def _with_executor(main: Coroutine[Any, Any, T]) -> T:
+async def _with_executor[T](main: Coroutine[Any, Any, T]) -> T:
     watch_threads(asyncio.get_running_loop())
     return await main
 
@@ -104,7 +100,7 @@ class HandlerExecutor(ThreadPoolExecutor):
         """Return an asyncio task that calls the function in a thread."""
         return asyncio.create_task(self._run(partial(function, *args, **kwargs)))
 
-    async def _run(self, function: Callable[[], T]) -> Any:
+    async def _run[T](self, function: Callable[[], T]) -> Any:
         async with self._awaited:
             if not isinstance(job := CURRENT_JOB.get(None), RunningJob):
                 return await self._handler_threads.run(operator.call, watched(function))

@@ -3,8 +3,6 @@
 `Attempt.stop` cancels the handler, and `_stopped` then interprets that cancellation.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Callable

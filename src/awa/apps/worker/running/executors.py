@@ -3,8 +3,6 @@
 Each is an `Executor`. The process of a crashing kind is a fourth one, in `processes/kind.py`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Coroutine, Sequence

@@ -4,8 +4,6 @@ That context is the scope of `g` and of Flask-SQLAlchemy's session, so jobs that
 discard each other's writes.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext

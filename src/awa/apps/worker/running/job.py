@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from asyncio import CancelledError
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Unpack
 from uuid import UUID
 
 from awa.core.callback import TIMEOUT_DEFAULT_S, CallbackToken
@@ -23,9 +23,6 @@ if TYPE_CHECKING:
     from awa.core.query.redaction.job_secrets import JobSecrets
 
 
-A = TypeVar("A")
-
-
 def _from_row(column: str) -> Any:
     def read(job: RunningJob[Any]) -> Any:
         return getattr(job._attempt.row, column)
@@ -33,7 +30,7 @@ def _from_row(column: str) -> Any:
     return property(read)
 
 
-class RunningJob(Job[A]):
+class RunningJob[A](Job[A]):
     """One attempt of a job. Equal only to itself."""
 
     __slots__ = ("_args", "_attempt")

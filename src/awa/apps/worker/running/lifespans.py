@@ -4,8 +4,6 @@ Both halves of a lifespan run in one asyncio task, or in one thread, because tas
 variables and many connections must be closed where they were opened.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import threading
@@ -200,7 +198,7 @@ def _manager(function: Callable[[], Any]) -> Any:
 def _reported(function: Lifespan, verb: str, hint: str | None = None) -> Iterator[None]:
     try:
         yield
-    except (asyncio.CancelledError, GeneratorExit):
+    except asyncio.CancelledError, GeneratorExit:
         raise
     except BaseException as problem:  # such as the SystemExit of a missing setting
         name = getattr(function, "__name__", type(function).__name__)

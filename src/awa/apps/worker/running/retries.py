@@ -1,7 +1,5 @@
 """Choose the delay of a retry: the handler's `RetryAfter`, or the `backoff` of its task."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from awa.apps.worker.attempts.attempt import Attempt

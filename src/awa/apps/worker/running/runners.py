@@ -8,8 +8,6 @@ There are up to `size` runners. Each one that starts a job wakes the next if the
 Handlers that never wait are therefore all run by one runner.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Collection, Container

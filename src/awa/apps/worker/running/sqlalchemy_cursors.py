@@ -5,8 +5,6 @@ sends `CLOSE` when that generator is freed, which aborts the transaction of the 
 connection by then. psycopg2 knows that the cursor's transaction is over, and sends nothing.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any, Final
 

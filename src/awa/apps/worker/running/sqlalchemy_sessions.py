@@ -5,8 +5,6 @@ job has written. Sessions aren't thread-safe, so each is rolled back in the thre
 that has begun its transaction.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading

@@ -4,8 +4,6 @@ Cancelling such a call only ends the wait for it. The call is then *abandoned*: 
 perhaps forever. A call that a handler has started without awaiting it isn't abandoned.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import Executor

@@ -5,14 +5,12 @@ on, because it runs in a thread or waits for its own, loses its attempt as at a 
 waits for its own thread, as with Django's ORM, its retry waits even without a concurrency key.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import Context
 from dataclasses import replace
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from awa.apps.worker.attempts.attempt import Attempt
 from awa.apps.worker.attempts.stacks import line_of_handler, line_of_task, stack_of_handler
@@ -25,16 +23,13 @@ from awa.core.options import TIMEOUT_KEY, check_time_limit
 from awa.core.outcome import TerminalError
 from awa.core.tasks.task import Task
 
-H = TypeVar("H", bound=Callable[..., Any])
-T = TypeVar("T")
-
 # How long to wait for a call in a cancelled handler's own thread, which blocks its cleanup.
 OWN_THREAD_MAX_S: Final = 1.0
 
 log = Log("awa.worker")
 
 
-def applies_timeout(handler: H) -> H:
+def applies_timeout[H: Callable[..., Any]](handler: H) -> H:
     """Mark a handler that has time limits of its own, so that the worker sets none around it."""
     vars(handler)["applies_timeout"] = True
     return handler
@@ -102,7 +97,7 @@ class TimeLimit:
         self._thread_freed: asyncio.Future[object] | None = None
         attempt.note_timeout(None)  # a middleware may call the handler again
 
-    async def wait_for_thread(self, call: asyncio.Future[T]) -> T:
+    async def wait_for_thread[T](self, call: asyncio.Future[T]) -> T:
         """Return the result of a call in a thread. The attempt ends at the limit without it."""
         self._start_timer(self._abandon_thread, call)
         try:
@@ -111,7 +106,7 @@ class TimeLimit:
             self._stop_timer()
             del call  # the traceback of its error refers to this frame
 
-    async def wait_on_loop(self, call: Awaitable[T], *, is_workflow: bool = False) -> T:
+    async def wait_on_loop[T](self, call: Awaitable[T], *, is_workflow: bool = False) -> T:
         """Return the result of an async handler, or cancel it and raise TimeoutError."""
         scope = asyncio.timeout(None)
         try:

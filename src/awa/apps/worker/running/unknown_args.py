@@ -1,10 +1,8 @@
 """Notice arguments that a job has and its task lacks, as old workers do during a deploy."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import orjson
 
@@ -16,14 +14,12 @@ from awa.core.errors import ValidationError
 from awa.core.logs import Log
 from awa.core.tasks.task import Task, Tasks
 
-A = TypeVar("A")
-
 LOGGED_MAX_NAMES: Final = 100  # of one task
 
 log = Log("awa.worker")
 
 
-def read_known_args(attempt: Attempt, task: Task[A], tasks: Tasks) -> A:
+def read_known_args[A](attempt: Attempt, task: Task[A], tasks: Tasks) -> A:
     """Return the job's arguments. Raises UnknownArguments if it has to wait for another worker."""
     signature = task.signature
     if signature is None and task.args_type is dict:
@@ -39,7 +35,7 @@ def read_known_args(attempt: Attempt, task: Task[A], tasks: Tasks) -> A:
     return args
 
 
-def _dropped_names(attempt: Attempt, task: Task[A], args: A) -> list[str]:
+def _dropped_names[A](attempt: Attempt, task: Task[A], args: A) -> list[str]:
     """Return the arguments that the caller has passed, and that reading them has dropped."""
     metadata = attempt.row.metadata
     shape = None if metadata is None else metadata.get(SHAPE_KEY)

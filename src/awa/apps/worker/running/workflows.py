@@ -1,7 +1,5 @@
 """The worker's part in workflows: their journals, and waking them after their children."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The connections that a worker and its maintenance open for themselves."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Exceptions of the application: which ones end an attempt, and how they are stored."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import traceback

@@ -1,7 +1,5 @@
 """Prepare the frameworks that the application has imported, in a process that runs jobs."""
 
-from __future__ import annotations
-
 import sys
 from functools import cache
 from importlib import import_module

@@ -1,7 +1,5 @@
 """The limits after which a worker process claims no more jobs, so that it can be replaced."""
 
-from __future__ import annotations
-
 import mmap
 import os
 import sys

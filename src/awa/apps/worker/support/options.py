@@ -1,10 +1,8 @@
 """The queues that a worker serves, given as `("email", 50)` or as a mapping."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields, replace
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from awa.core.all_queues import OTHER_QUEUES, AllQueues
 from awa.core.checks import check_queue, check_whole_number
@@ -17,7 +15,7 @@ RATE_MIN_PER_S: Final = 0.001
 RATE_MAX_PER_S: Final = 100_000.0
 WEIGHT_MAX: Final = 1_000
 
-QueueSpec: TypeAlias = "str | tuple[str, int] | Mapping[str, Any] | QueueOptions | AllQueues"
+type QueueSpec = str | tuple[str, int] | Mapping[str, Any] | QueueOptions | AllQueues
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

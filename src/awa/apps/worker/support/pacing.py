@@ -1,14 +1,12 @@
 """Decide when a queue claims again: limits, retries and rates."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from time import monotonic
-from typing import Final, TypeVar
+from typing import Final
 
 from awa.core.db.errors import is_lost_connection, is_read_only, is_transient
 from awa.core.db.pool import Pool, connection, is_exhausted
@@ -17,8 +15,6 @@ from awa.core.engine.observing import metrics
 from awa.core.engine.working.claim import ClaimThrottle
 from awa.core.errors import AwaError
 from awa.core.support.waiting import Backoff, wait
-
-T = TypeVar("T")
 
 EMPTYING_TIMEOUT_S: Final = 5.0
 
@@ -173,7 +169,7 @@ class Retry:
 PATIENCE_MAX_S: Final = 60.0
 
 
-async def patiently(pool: Pool, call: Callable[[Connection], Awaitable[T]]) -> T:
+async def patiently[T](pool: Pool, call: Callable[[Connection], Awaitable[T]]) -> T:
     """Run an idempotent call of a handler on a connection of the pool, with `repeat_while_busy`."""
 
     async def borrowing() -> T:
@@ -183,7 +179,7 @@ async def patiently(pool: Pool, call: Callable[[Connection], Awaitable[T]]) -> T
     return await repeat_while_busy(pool, borrowing, is_idempotent=True)
 
 
-async def repeat_while_busy(
+async def repeat_while_busy[T](
     pool: Pool, call: Callable[[], Awaitable[T]], *, is_idempotent: bool = False
 ) -> T:
     """Run a call of a handler, and repeat it if it only failed because the database was busy.

@@ -1,7 +1,5 @@
 """The current state of a worker. `Worker.status` can be called from any thread at any time."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from uuid import UUID
 

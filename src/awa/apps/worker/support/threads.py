@@ -4,24 +4,20 @@ They are daemon threads, because a handler that never returns can't be stopped, 
 executor would keep the process from exiting. Several results are passed to the event loop at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import threading
 from collections import deque
 from collections.abc import Callable, Coroutine
 from queue import SimpleQueue
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 from awa.core.errors import Conflict
 from awa.core.interpreter.cycles import free_soon
 from awa.core.support.waiting import running_loop
 
-T = TypeVar("T")
 
-
-def from_thread(loop: asyncio.AbstractEventLoop, coroutine: Coroutine[Any, Any, T]) -> T:
+def from_thread[T](loop: asyncio.AbstractEventLoop, coroutine: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine on the event loop from the thread of a synchronous handler, and return its
     result.
     """

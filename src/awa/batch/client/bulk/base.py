@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Mapping
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeVar, Unpack, cast, overload
+from typing import TYPE_CHECKING, Any, Final, Literal, Unpack, cast, overload
 from uuid import UUID
 
 from awa.batch import kinds
@@ -32,14 +32,12 @@ else:
     preview_text = lazy.name("awa.batch.cli.preview", "preview_text")
 
 # An `Operation` and a `BulkPreview`, or coroutines that return them if the client is async.
-OperationResult = TypeVar("OperationResult")
-PreviewResult = TypeVar("PreviewResult")
 
 _OPTIONS: Final = ("allow_all", *SubmitOptions.__annotations__)
 _KEYS_OF_A_PREVIEW: Final = frozenset({"op_kind", "spec", "filter", "plan_token"})
 
 
-class BulkBase(Generic[OperationResult, PreviewResult]):
+class BulkBase[OperationResult, PreviewResult]:
     """Previews, submits, controls and undoes operations through the methods of a client."""
 
     def __init__(

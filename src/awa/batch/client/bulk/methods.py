@@ -1,17 +1,15 @@
 """Generated from the kinds by `python -m awa.apps.client.generate`; do not edit."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, Literal, Unpack, overload
 
-from awa.batch.client.bulk.base import BulkBase, OperationResult, PreviewResult
+from awa.batch.client.bulk.base import BulkBase
 from awa.batch.operation import OperationOptions, OptionsWithoutReason, SubmitOptions
 from awa.core.query.filter import JobFilter
 
 
-class Bulk(BulkBase[OperationResult, PreviewResult]):
+class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResult]):
     """The methods of `client.bulk`: one for each kind of operation, and those that all kinds share.
 
     Await their results, unless the client is an `awa.Client`.

@@ -1,7 +1,5 @@
 """A Celery application in a worker: its tasks, schedules, settings and processes."""
 
-from __future__ import annotations
-
 import atexit
 import multiprocessing
 import os

@@ -1,7 +1,5 @@
 """The result backend."""
 
-from __future__ import annotations
-
 import base64
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence

@@ -3,8 +3,6 @@
 If `celery beat` runs as well, the scheduler that advances the stored schedule first has the tick.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

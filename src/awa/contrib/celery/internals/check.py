@@ -1,7 +1,5 @@
 """Examine an application that may still use another broker."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

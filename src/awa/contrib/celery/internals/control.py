@@ -1,7 +1,5 @@
 """Serve Celery's remote control commands from the database. No message reaches a worker."""
 
-from __future__ import annotations
-
 import json
 import signal
 from collections import Counter
@@ -316,7 +314,7 @@ class _Inspection:
             args, kwargs, _ = body_of(
                 task.args_json, meta, lambda *content: serialization.loads(*content, accept=accept)
             )
-        except (KombuError, ValidationError):
+        except KombuError, ValidationError:
             return None, None
         if self._arguments.get("safe"):
             reprs = reprs_of(self._app, args, kwargs, meta.get("_call", {}))

@@ -1,7 +1,5 @@
 """Find what an application relies on that works differently on Awa, or not at all."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 

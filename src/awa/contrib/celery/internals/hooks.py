@@ -3,8 +3,6 @@
 Without hooks, nobody can observe that order, and the outcome is stored when the job ends.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable, Mapping
 from datetime import UTC, datetime
@@ -88,7 +86,7 @@ def report_outside(attempt: Running, report: Callable[[], object]) -> None:
     with effects.running(attempt):
         try:
             report()
-        except (Exception, SystemExit):
+        except Exception, SystemExit:
             if attempt.claim is None and attempt.is_recording:
                 raise
             log.exception("reporting the end of the Celery task %s failed", attempt.task_id)

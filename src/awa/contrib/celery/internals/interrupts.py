@@ -1,7 +1,5 @@
 """Raise an exception in the task of a pool process, at a time limit or when it is terminated."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from collections.abc import Callable, Iterator

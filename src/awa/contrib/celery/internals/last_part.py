@@ -5,8 +5,6 @@ published meanwhile. The last part therefore publishes the body, as it does on R
 share its open transaction and its time limits, so a job calls them, with the part's headers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
@@ -98,7 +96,7 @@ def _join(attempt: Running, backend: Any, chord: CompleteChord) -> Effects | Non
     try:
         with effects.running(joining), without_soft_limit():
             backend.join_chord(chord.group_id, None, chord.body, chord.parts)
-    except (Exception, TimedOut):  # the part has succeeded within its time limit
+    except Exception, TimedOut:  # the part has succeeded within its time limit
         log.exception("joining the chord %s failed, so a job tries again", chord.group_id)
         return None
     join.joined = chord.group_id

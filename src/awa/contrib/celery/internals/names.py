@@ -1,7 +1,5 @@
 """Name the arguments of a task's job, so that a worker hides only secrets in errors and logs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Report cancelled jobs to other result backends. Awa's backend reads the jobs directly."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

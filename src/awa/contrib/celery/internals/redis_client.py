@@ -1,7 +1,5 @@
 """Emulate the Redis commands that applications use to inspect their queues."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Callable, Iterator, Sequence

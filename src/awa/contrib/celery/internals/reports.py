@@ -4,8 +4,6 @@
 values. If only `attempt.has_retried` is set, the message went to another broker, and the job ends.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 

@@ -4,8 +4,6 @@ A job doesn't keep them, because they would repeat values that were masked or ed
 those that the caller has given, usually to hide a secret.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any, Final

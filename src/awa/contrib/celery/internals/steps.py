@@ -3,8 +3,6 @@
 Celery still reads the flags and settings, sends the signals, and starts and stops the steps.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Run a task with Celery's own tracer, and report failures with its own `Request`."""
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Callable

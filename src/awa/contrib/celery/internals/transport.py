@@ -1,8 +1,5 @@
 """The kombu transport. It publishes tasks as jobs, and Awa's worker takes them."""
 
-from __future__ import annotations
-
-import inspect
 import math
 import re
 import sys
@@ -32,6 +29,7 @@ from awa.contrib.celery.messages import Message, Parameters, job_priority, to_jo
 from awa.core.context import refuse_in_workflow
 from awa.core.errors import ValidationError
 from awa.core.logs import Log
+from awa.core.support.annotations import signature_of
 
 CACHED_MAX_TASKS: Final = 4096
 # Options of `apply_async` that Celery also passes as properties, and those that only AMQP needs.
@@ -308,7 +306,7 @@ def _find_task(url: str, name: str) -> tuple[Any, Any]:
 @lru_cache(CACHED_MAX_TASKS)
 def parameters_of(function: Any) -> Parameters:
     """Return the parameters of a task's function."""
-    declared = list(inspect.signature(function).parameters.values())
+    declared = list(signature_of(function).parameters.values())
     names = [param.name for param in declared if param.kind <= param.POSITIONAL_OR_KEYWORD]
     rest = next((param.name for param in declared if param.kind is param.VAR_POSITIONAL), "args")
     return Parameters(names, rest)

@@ -6,7 +6,7 @@ more than the insert itself.
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from awa.core import json
 from awa.core.db import run
@@ -17,8 +17,6 @@ from awa.core.engine.inserting.route import Route
 from awa.core.errors import DatabaseError, UniqueConflict, ValidationError
 from awa.core.options import Options
 from awa.core.tasks.prepare import DEPENDENT, NewJob
-
-J = TypeVar("J")
 
 CHUNK_JOBS = 10_000
 CHUNK_BYTES = 16 * 1024 * 1024
@@ -161,7 +159,7 @@ def fits_one_statement(sizes: Iterable[int], jobs: int) -> bool:
     return jobs <= CHUNK_JOBS and sum(sizes) <= CHUNK_BYTES
 
 
-def chunks(jobs: Sequence[J], size_of: Callable[[J], int]) -> Iterator[Sequence[J]]:
+def chunks[J](jobs: Sequence[J], size_of: Callable[[J], int]) -> Iterator[Sequence[J]]:
     """Yield parts of at most 10,000 jobs and 16 MiB of arguments; a single job may be larger."""
     chunk: list[J] = []
     size = 0

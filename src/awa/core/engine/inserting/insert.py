@@ -1,12 +1,10 @@
 """Insert jobs on a connection: for the client, its transactions, the bridges and HTTP."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from contextlib import nullcontext, suppress
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from awa.core import context, json
 from awa.core.arguments.payload import decoder, encode
@@ -34,10 +32,8 @@ from awa.core.tasks.prepare import Call, NewJob, arguments_of, prepare_many
 from awa.core.tasks.task import Tasks
 from awa.core.telemetry import tracing
 
-A = TypeVar("A")
 
-
-async def insert_job(
+async def insert_job[A](
     conn: Connection | Route,
     args: A,
     options: Options,

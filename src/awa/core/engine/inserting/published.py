@@ -1,7 +1,5 @@
 """Give jobs the options of their tasks, which workers publish for producers without the tasks."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
@@ -91,7 +89,7 @@ def kind_without_task(job: object, options: Options, tasks: Tasks | None) -> str
     try:
         kind = kind or kind_of(type(job))
         return check_kind(kind) if task_of(kind, tasks) is None else None
-    except (ValidationError, TypeError):  # preparing the job raises it, with the job's position
+    except ValidationError, TypeError:  # preparing the job raises it, with the job's position
         return None
 
 

@@ -4,8 +4,6 @@ The options are read on the connection of the insert, which may be the only one 
 has. They are kept with that connection, because nothing else is known to lead to its database.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from time import monotonic

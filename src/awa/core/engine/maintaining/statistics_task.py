@@ -116,7 +116,7 @@ async def _ended(conn: Connection, slot: int, length: int, state: Row) -> list[R
     return scaled(await run.rows(conn, "awa.activity_ended", params))
 
 
-async def _note(conn: Connection, notes: "IntervalActivity", state: Row, seconds: float) -> None:
+async def _note(conn: Connection, notes: IntervalActivity, state: Row, seconds: float) -> None:
     interval = {"since": state["since"], "until": state["until"]}
     sample = {"claims_max": SAMPLE_CLAIMS, "jobs_max": SAMPLE_JOBS}
     started = await run.rows(conn, "awa.activity_started", {**interval, **sample})
@@ -171,7 +171,7 @@ class ActivityRow:
         """Decides which names get statistics of their own."""
         return self.arrived + self.started + self.ended
 
-    def add(self, other: "ActivityRow") -> None:
+    def add(self, other: ActivityRow) -> None:
         """Add other statistics to these."""
         self.arrived += other.arrived
         self.started += other.started

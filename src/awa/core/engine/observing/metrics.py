@@ -1,7 +1,5 @@
 """Record what happens to jobs, hooks, runtimes and maintenance, as metrics and log messages."""
 
-from __future__ import annotations
-
 import collections
 import logging
 import shlex

@@ -1,7 +1,5 @@
 """Log an outage of the database in a few lines, although many calls fail meanwhile."""
 
-from __future__ import annotations
-
 import math
 from contextvars import ContextVar
 from threading import Lock

@@ -1,7 +1,7 @@
 """End attempts in sets."""
 
 from collections.abc import Sequence
-from typing import Any, Literal, NamedTuple, Required, TypeAlias, TypedDict, TypeVar
+from typing import Any, Literal, NamedTuple, Required, TypeAlias, TypedDict
 from uuid import UUID
 
 from awa.core import json
@@ -9,9 +9,6 @@ from awa.core.db import run
 from awa.core.db.arrays import int4_array, int8_array
 from awa.core.db.run import Connection
 from awa.core.engine.working.documents import documents
-
-T = TypeVar("T")
-
 
 # Plain strings instead of an enum, because the worker compares and counts them for every job.
 AttemptOutcome: TypeAlias = Literal[
@@ -118,5 +115,5 @@ async def complete(
     return {row[0] for row in await run.frequent_tuples(conn, "awa.complete", params)}
 
 
-def _unless_all_none(values: list[T | None]) -> list[T | None] | None:
+def _unless_all_none[T](values: list[T | None]) -> list[T | None] | None:
     return None if all(value is None for value in values) else values

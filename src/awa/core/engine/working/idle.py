@@ -12,8 +12,6 @@ Nothing depends on notifications. Without a listener, the sleeper polls at growi
 Jobs from the coordinator of Citus can't be announced, so on its nodes an idle sleeper polls too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

@@ -9,7 +9,7 @@ import json
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, Literal, TypeAlias, TypeVar, cast
+from typing import Any, Final, Literal, TypeAlias, cast
 
 from awa.core.db import run
 from awa.core.db.reading import bounded
@@ -41,7 +41,6 @@ _UNCHECKED: Final = {
     "kind": "No recent job and no worker has the kind {!r}. Checking older jobs took too long.",
 }
 
-R = TypeVar("R", bound=Mapping[str, Any])
 Noun: TypeAlias = Literal["queue", "kind"]
 
 
@@ -320,7 +319,7 @@ async def no_queue(conn: Connection, queue: str, hint: str | None = None) -> Not
     return NotFound(f"there is no queue {queue!r}{meant}", hint=hint)
 
 
-def added(row: R, remarks: Sequence[str]) -> R:
+def added[R: Mapping[str, Any]](row: R, remarks: Sequence[str]) -> R:
     """Return a result with the remarks as `warnings`, if there are any."""
     return cast("R", {**row, "warnings": list(remarks)}) if remarks else row
 
@@ -331,7 +330,7 @@ def log(remarks: Iterable[str]) -> None:
         Log(NAME).warning("%s", remark)
 
 
-def logged(row: R) -> R:
+def logged[R: Mapping[str, Any]](row: R) -> R:
     """Log the `warnings` of a result, and return it for the user's code."""
     log(row.get("warnings", ()))
     return with_plain_warnings(row)

@@ -1,8 +1,6 @@
 """Name the copies that reruns have made of a job, and keep retries from repeating their work."""
 
-from typing import Annotated, Final
-
-from typing_extensions import TypedDict
+from typing import Annotated, Final, TypedDict
 
 from awa.core.db import run
 from awa.core.db.run import Connection

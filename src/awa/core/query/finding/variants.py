@@ -7,9 +7,7 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import takewhile
-from typing import Any, Final, cast
-
-from typing_extensions import TypedDict
+from typing import Any, Final, TypedDict, cast
 
 from awa.core.query.finding.wordings import ID, Wording, wordings
 from awa.core.units.formatting import Count, counted

@@ -8,8 +8,6 @@ rows. If the time is up, the page ends early, and its cursor says where to conti
 In each range, only the jobs that pass the prefilter are looked up (see `suspects.py`).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from time import monotonic

@@ -67,7 +67,7 @@ class JobSecrets:
                 return named
         try:
             return json.loads(job.args)
-        except (ValueError, RecursionError):  # then the handler hasn't received them either
+        except ValueError, RecursionError:  # then the handler hasn't received them either
             return None
 
 

@@ -14,6 +14,8 @@ Start at `Mask.fields`, which masks a job in two passes:
    for, and `message` replaces them.
 """
 
+from __future__ import annotations
+
 import asyncio
 import json
 import re
@@ -24,7 +26,7 @@ from copy import copy as shallow_copy
 from dataclasses import dataclass, field, replace
 from functools import cache, lru_cache, partial
 from operator import is_
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, Self, cast
 from urllib.parse import unquote
 
 from awa.core import lazy
@@ -34,7 +36,6 @@ if TYPE_CHECKING:
 else:
     secret_spans = lazy.name("awa.core.query.redaction.url_secrets", "secret_spans")
 
-R = TypeVar("R", bound=Mapping[str, Any])
 
 MASKED: Final = "•••"
 # Deeper documents are hidden as a whole.
@@ -136,7 +137,7 @@ class Mask:
         joined = ("".join(_words(name)) for name in names)
         return cls(frozenset(filter(None, joined)), setting=setting)
 
-    def with_renames(self, renames: object) -> "Mask":
+    def with_renames(self, renames: object) -> Mask:
         """Return a mask that hides a renamed value under both names if one of them is hidden."""
         pairs = renames.items() if isinstance(renames, Mapping) else ()
         # Appending an index asks whether the path is a list of positional arguments.
@@ -148,11 +149,11 @@ class Mask:
         names = frozenset(str(path).rpartition(".")[2] for pair in hidden for path in pair)
         return replace(self, renamed=names)
 
-    def for_reader(self, *, sees_all: bool) -> "Mask":
+    def for_reader(self, *, sees_all: bool) -> Mask:
         """Return the mask for counting and comparing the jobs of a reader."""
         return replace(self, shows_positional=sees_all)
 
-    def for_job(self, job: Mapping[str, Any]) -> "Mask":
+    def for_job(self, job: Mapping[str, Any]) -> Mask:
         """Return the mask for a job, which may record that its arguments have their own names."""
         match job:
             case {"metadata": {"celery": {"_call": {"rest": _}}}}:
@@ -228,7 +229,7 @@ class Mask:
             return document, False
         return self._container(document)
 
-    def row(self, row: R) -> tuple[R, bool]:
+    def row[R: Mapping[str, Any]](self, row: R) -> tuple[R, bool]:
         """Return a row with hidden secrets in its data, and whether there were any."""
         shown = dict(row)
         shown |= {name: self.urls(row[name]) for name in ("tags", "errors") if name in row}
@@ -278,7 +279,7 @@ class Mask:
                 shown.append(MASKED)
         return shown
 
-    async def rows(self, rows: Iterable[R]) -> list[R]:
+    async def rows[R: Mapping[str, Any]](self, rows: Iterable[R]) -> list[R]:
         """Return a page of rows with hidden secrets. Uses a thread, because it can take seconds."""
         return await asyncio.to_thread(lambda: [self.row(row)[0] for row in rows])
 
@@ -372,7 +373,7 @@ def with_texts(part: Any, change: Callable[[str], str], levels: int = DEPTH_MAX)
         return part
     old = list(part.values()) if isinstance(part, dict) else part
     new = [with_texts(item, change, levels - 1) for item in old]
-    if all(map(is_, new, old)):
+    if all(map(is_, new, old, strict=True)):
         return part
     if not isinstance(part, dict):
         return new

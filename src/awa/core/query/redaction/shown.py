@@ -6,13 +6,11 @@ a sentence has to call it first. See docs/internals/deployment.md#hidden-values.
 """
 
 from collections.abc import Mapping
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from awa.core.json import loads, to_text
 from awa.core.query.redaction.masking import MASKED, Mask, MaskedObject, hidden_in_output
 from awa.core.query.redaction.stored_filters import masked_filter, masked_spec
-
-T = TypeVar("T")
 
 # A stored record has one of these fields. Without one, a document repeats what the reader has sent.
 _IDENTITIES: Final = frozenset({"id", "job_id", "callback_id", "name"})
@@ -24,7 +22,7 @@ _TEXTS: Final = frozenset({"error", "errors", "traceback", "contains", "tags"})
 _DEPTH_MAX: Final = 20
 
 
-def shown(document: T, mask: Mask | None = None) -> T:
+def shown[T](document: T, mask: Mask | None = None) -> T:
     """Return a document without the hidden values of its records, or itself if it has none.
 
     `mask` defaults to the mask of the surrounding `masking` block.

@@ -1,7 +1,5 @@
 """`manage.py awa`: the `awa` commands, on the project's database."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

@@ -1,7 +1,5 @@
 """`manage.py awa_worker`: `awa worker run` for Django's tasks, with the same options."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import typer
