@@ -49,9 +49,16 @@ def _texts_in(problem: BaseException) -> Iterator[str]:
     while pending:
         if (other := pending.pop()) is not None and id(other) not in seen:
             seen.add(id(other))
-            yield from map(text_of, (other, *getattr(other, "__notes__", ())))
+            yield from map(text_of, (other, *_notes_of(other)))
             members = other.exceptions if isinstance(other, BaseExceptionGroup) else ()
             pending += (other.__cause__, other.__context__, *members)
+
+
+def _notes_of(problem: BaseException) -> list[object]:
+    """The `__getattr__` of an exception may raise or return anything for a name that it lacks."""
+    with suppress(Exception):
+        return list(problem.__notes__)
+    return []
 
 
 def _hide_in_fields(record: logging.LogRecord, hide: Hide) -> None:
@@ -131,7 +138,7 @@ def _stand_in(
     else:
         copy = _namesake(kind, Exception)(hide(text_of(problem)))
     copies[id(problem)] = copy
-    for note in getattr(problem, "__notes__", ()):
+    for note in _notes_of(problem):
         copy.add_note(hide(text_of(note)))
     cause = problem.__cause__
     context = None if problem.__suppress_context__ else problem.__context__

@@ -77,7 +77,7 @@ async def test_hung_call_of_to_thread_is_logged_and_becomes_a_lost_slot(
 
 
 class ApiError(Exception):
-    """An exception whose traceback some versions of Python can't format."""
+    """An exception that looks its attributes up in a response."""
 
     def __getattr__(self, name: str) -> Any:
         raise KeyError(name)
