@@ -3,6 +3,7 @@
 import pytest
 
 import awa
+from awa.testing import drain
 from tests.upgrades import open_workflows
 from tests.upgrades.releases import WITH_WORKFLOWS, Version, check_out
 
@@ -22,3 +23,25 @@ async def test_open_workflows_finish_and_repeat_no_step(empty_database_url, comm
         assert results == expected
         async with client.connection() as conn:
             assert await (await conn.execute(REPEATED)).fetchall() == []
+
+
+async def test_lambda_in_a_comprehension_that_python_3_11_has_recorded_is_recognised(client, conn):
+    ran = []
+
+    async def note_all():
+        return [await awa.step(lambda n=n: ran.append(n)) for n in range(2)]
+
+    @client.workflow
+    async def flow():
+        await note_all()
+        return await awa.receive("go")
+
+    job = await flow.enqueue()
+    await drain(client)
+    renamed = await conn.execute(
+        "UPDATE awa.workflow_steps SET function = '<listcomp>.' || function WHERE type = 'step'"
+    )
+    assert renamed.rowcount == 2
+    await client.signal(job, "go", 7)
+    await drain(client, reraise=True)
+    assert (await client.result(job, timeout=0), ran) == (7, [0, 1])

@@ -29,6 +29,8 @@ MARKERS: Final = (FIRST, ON_CANCEL, PATCHED, RECEIVE)
 RENAMES_MAX_ROWS: Final = 200  # each load reads the latest ones
 _NUMBER: Final = re.compile(r"\d+")
 _ROUND: Final = re.compile(r"#\d+!")
+# In journals from Python 3.11, the name of a lambda includes the comprehensions around it.
+_COMPREHENSION: Final = re.compile(r"<(list|set|dict)comp>\.")
 
 
 class Window(NamedTuple):
@@ -268,7 +270,7 @@ async def load_journals(
                 count,
                 children,
                 row_id,
-                function,
+                function and _COMPREHENSION.sub("", function),
                 classes,
                 compensates,
                 notes,

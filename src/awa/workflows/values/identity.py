@@ -225,7 +225,7 @@ def _bound_arguments(function: Any) -> list[object]:
 
 @lru_cache(CACHED_MAX_FUNCTIONS)
 def _code_digest(code: CodeType) -> str:
-    """Return a digest of the parts of the code that are the same in all Python versions."""
+    """Return a digest of the parts of the code that rarely depend on the version of Python."""
     texts = sorted({constant for constant in code.co_consts if type(constant) is str})
     used = (code.co_names, code.co_freevars, [text for text in texts if "<" not in text])
     return digest_of(used).hex()
