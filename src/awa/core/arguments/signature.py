@@ -47,7 +47,7 @@ from awa.core.arguments.type_hints import is_basic, is_job, is_untyped, locals_o
 from awa.core.arguments.wrappers import POSITIONAL, VARIADIC, layers, wrapping
 from awa.core.errors import ValidationError, invalid_field, invalid_fields
 from awa.core.job import Job
-from awa.core.support.annotations import signature_of
+from awa.core.support.annotations import signature_of, unaliased
 
 if TYPE_CHECKING:
     import pydantic
@@ -137,10 +137,15 @@ class Signature:
                     f"the parameter of {self.name} doesn't name the type of its arguments",
                     hint="write `job: awa.Job[SendEmail]`, or `@client.task(SendEmail)`",
                 )
-            # Test the text first, because other annotations may not be resolvable yet.
-            case [only] if "Job[" in str(only.annotation):
-                hint = self._hint_of(only)
+            case [only] if only.annotation is not only.empty:
+                try:
+                    hint = unaliased(self._hint_of(only))
+                except ValidationError:
+                    if "Job[" in str(only.annotation):
+                        raise
+                    hint = None  # a function task's annotation may not be resolvable yet
                 if get_origin(hint) is Job and (inner := get_args(hint)[0]) is not Any:
+                    inner = unaliased(inner)
                     args_class: type[Any] = get_origin(inner) or inner  # dict for dict[str, Any]
                     return args_class
         for name, parameter in self._declared.parameters.items():

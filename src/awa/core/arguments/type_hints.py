@@ -9,6 +9,7 @@ from typing import Any, Final, Union, get_args, get_origin
 from uuid import UUID
 
 from awa.core.job import Job
+from awa.core.support.annotations import unaliased, union_members
 
 _BASIC: Final = (
     *(str, int, float, bool, bytes, NoneType, list, dict, Any, ...),
@@ -42,8 +43,8 @@ def is_json(hint: Any) -> bool:
 
 def is_job(hint: Any) -> bool:
     """Return whether a type is `Job`, or a union with it."""
-    origin = get_origin(hint) or hint
-    return any(map(is_job, get_args(hint))) if origin in (Union, UnionType) else origin is Job
+    members = map(unaliased, union_members(hint))
+    return any((get_origin(member) or member) is Job for member in members)
 
 
 def locals_of_caller(module: dict[str, Any]) -> dict[str, Any]:

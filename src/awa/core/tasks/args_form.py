@@ -17,7 +17,7 @@ from awa.core.arguments.payload import encode
 from awa.core.arguments.wrappers import VARIADIC
 from awa.core.errors import ValidationError
 from awa.core.json import has_nul
-from awa.core.support.annotations import signature_of
+from awa.core.support.annotations import signature_of, unaliased, union_members
 from awa.core.tasks.task import Task
 
 if TYPE_CHECKING:
@@ -29,10 +29,8 @@ _REQUIRED: Final = inspect.Parameter.empty
 _PLAIN: Final = (type(None), bool, int, float, str)
 # Other factories, such as uuid4, may return a new value for each call.
 _CONSTANT_FACTORIES: Final = (list, dict, tuple, set, frozenset)
-# An annotation is a type, or its text if the module defers annotations.
-_FLOAT: Final = re.compile(
-    r"<class 'float'>|float( \| None)?|None \| float|(typing\.)?Optional\[float\]"
-)
+# An annotation is text if it is quoted, or if its module defers annotations.
+_FLOAT: Final = re.compile(r"float( \| None)?|None \| float|(typing\.)?Optional\[float\]")
 
 
 def args_form(task: Task[Any], *, is_utf8: bool) -> dict[str, Any] | None:
@@ -43,7 +41,7 @@ def args_form(task: Task[Any], *, is_utf8: bool) -> dict[str, Any] | None:
     defaults = {}
     floats = []
     for name, annotation, default in _fields(task):
-        if _FLOAT.fullmatch(str(annotation)):
+        if _is_float(annotation):
             floats.append(name)
         if default is _REQUIRED:
             continue
@@ -72,6 +70,12 @@ def _fields(task: Task[Any]) -> Iterator[tuple[str, Any, Any]]:
             default = _REQUIRED if info.is_required() or info.default_factory else info.default
             stored_name = info.serialization_alias or name
             yield stored_name, info.annotation, _made_by(info.default_factory, default)
+
+
+def _is_float(annotation: Any) -> bool:
+    members = list(map(unaliased, union_members(annotation)))
+    is_float = float in members and all(member in (float, type(None)) for member in members)
+    return is_float or bool(_FLOAT.fullmatch(str(annotation)))
 
 
 def _made_by(factory: Any, otherwise: Any) -> Any:

@@ -11,7 +11,7 @@ from enum import Enum
 from functools import lru_cache, partial
 from hashlib import blake2b
 from operator import itemgetter
-from types import FunctionType, SimpleNamespace, UnionType
+from types import FunctionType, SimpleNamespace
 from typing import (
     Any,
     Final,
@@ -19,8 +19,6 @@ from typing import (
     NamedTuple,
     TypeAlias,
     Union,
-    get_args,
-    get_origin,
     get_type_hints,
 )
 from uuid import UUID
@@ -44,7 +42,7 @@ from awa.core.engine.working.results import UnstorableValue, encode_value
 from awa.core.job import Job
 from awa.core.json import plain_value
 from awa.core.outcome import Cancel, RetryAfter, Snooze, WaitForCallback
-from awa.core.support.annotations import annotations_of, signature_of
+from awa.core.support.annotations import annotations_of, signature_of, unaliased, union_members
 from awa.workflows.definition import Workflow
 from awa.workflows.values.annotation import Annotation
 from awa.workflows.values.empty_models import empty_models
@@ -159,12 +157,15 @@ class Reader:
     """Reads stored values as a type. Its methods raise ValueError, without quoting the value."""
 
     def __init__(self, hint: Any) -> None:
-        members = []
-        if get_origin(hint) in (Union, UnionType) or hint in _OUTCOMES:
-            members = [member for member in get_args(hint) or [hint] if member not in _OUTCOMES]
+        declared = union_members(hint)
+        members = [member for member in declared if unaliased(member) not in _OUTCOMES]
+        if len(members) < len(declared):
             hint = Union[tuple(members)] if members else Any  # noqa: UP007 -- built at run time
         self._is_typed = hint is not Any
-        self._members = members if self._is_typed else [*_TAGGED.values(), tuple]
+        if self._is_typed:
+            self._members = members if len(declared) > 1 else []
+        else:
+            self._members = [*_TAGGED.values(), tuple]
         self._name = hint.__name__ if isinstance(hint, type) else str(hint)
         try:
             self._type = JsonType(hint, self._name)
@@ -426,6 +427,7 @@ def describe(function: Callable[..., Any], workflow: Workflow) -> tuple[Reader, 
 
 
 def _is_transaction(hint: object) -> bool:
+    hint = unaliased(hint)
     return getattr(hint, "__name__", "") == "Transaction" and hint.__module__.startswith("awa.")
 
 
