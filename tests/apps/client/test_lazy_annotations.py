@@ -1,5 +1,6 @@
 """An application's annotations may name what it imports only for type checkers."""
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 import pytest
@@ -10,6 +11,8 @@ from awa.testing import run_job
 
 if TYPE_CHECKING:
     from decimal import Decimal as Hidden
+
+    from awa import Transaction
 
 
 @pytest.fixture
@@ -97,3 +100,37 @@ def test_celery_task():
     def send(to: Hidden): ...
 
     assert parameters_of(send).names == ["to"]
+
+
+async def test_step_with_such_a_transaction_is_refused(offline):
+    async def mark_paid(tx: Transaction, order: int) -> None: ...
+
+    @offline.workflow
+    async def flow():
+        await awa.step(mark_paid, 7)
+
+    with pytest.raises(awa.WorkflowError, match="TYPE_CHECKING"):
+        await run_job(offline, flow.draft())
+
+
+async def test_step_may_have_such_a_type_of_its_own_named_transaction(offline):
+    async def book(payment: Transaction) -> int:
+        return payment
+
+    @offline.workflow
+    async def flow():
+        return await awa.step(book, 7)
+
+    assert (await run_job(offline, flow.draft())).returned == 7
+
+
+async def test_argument_with_a_field_of_such_a_type_is_refused_with_the_remedy(offline):
+    @dataclass
+    class Order:
+        total: Hidden
+
+    @offline.task
+    async def bill(order: Order): ...
+
+    with pytest.raises(awa.ValidationError, match=r"Hidden.*TYPE_CHECKING"):
+        await run_job(offline, bill.draft(Order(1)))

@@ -33,6 +33,7 @@ from awa.core.arguments.unset import Keys, UnsetFields, read_without
 from awa.core.errors import invalid_field, invalid_fields
 from awa.core.json import LARGE_MIN_BYTES, refuse_not_finite
 from awa.core.pydantic_errors import field_problems
+from awa.core.support.annotations import IMPORT_HINT
 
 _CONFIG: Final = pydantic.ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")
 _SETS: Final = frozenset({set, frozenset})
@@ -135,10 +136,11 @@ class Codec:
             adapter.rebuild(_types_namespace=self._locals)
         except (pydantic.PydanticUserError, NameError) as problem:
             reason = str(problem).partition(". ")[0].partition("\n")[0]
+            hint = "pass an id instead of an object, or use a dataclass or a pydantic model"
             raise invalid_field(
                 "args",
                 f"a parameter of {self.name} can't be stored as JSON: {reason}",
-                hint="pass an id instead of an object, or use a dataclass or a pydantic model",
+                hint=IMPORT_HINT if isinstance(problem, NameError) else hint,
             ) from problem
         return with_lists(adapter, config)
 

@@ -47,7 +47,7 @@ from awa.core.arguments.type_hints import is_basic, is_job, is_untyped, locals_o
 from awa.core.arguments.wrappers import POSITIONAL, VARIADIC, layers, wrapping
 from awa.core.errors import ValidationError, invalid_field, invalid_fields
 from awa.core.job import Job
-from awa.core.support.annotations import signature_of, unaliased
+from awa.core.support.annotations import IMPORT_HINT, signature_of, unaliased
 
 if TYPE_CHECKING:
     import pydantic
@@ -415,7 +415,7 @@ class Signature:
             raise invalid_field(
                 "args",
                 f"an annotation of {self.name} can't be resolved: {problem}",
-                hint="import the type at run time, not only under TYPE_CHECKING",
+                hint=IMPORT_HINT,
             ) from problem
 
     @cached_property

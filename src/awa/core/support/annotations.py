@@ -8,7 +8,9 @@ They may also be aliases from a `type` statement, which `typing` doesn't look in
 import inspect
 from annotationlib import Format, call_evaluate_function, get_annotations
 from collections.abc import Callable
-from typing import Any, TypeAliasType, TypeVar, Union, get_args, get_origin
+from typing import Any, Final, TypeAliasType, TypeVar, Union, get_args, get_origin
+
+IMPORT_HINT: Final = "import the type at run time, not only under TYPE_CHECKING"
 
 
 def signature_of(function: Callable[..., Any], *, follow_wrapped: bool = True) -> inspect.Signature:

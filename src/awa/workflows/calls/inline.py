@@ -14,6 +14,7 @@ from awa.core.db.errors import is_lost_connection
 from awa.core.errors import Conflict, text_of
 from awa.core.interpreter.cycles import free_soon
 from awa.core.outcome import Decision, TerminalError, decision_in
+from awa.core.support.annotations import IMPORT_HINT
 from awa.core.support.waiting import Backoff
 from awa.core.tasks.prepare import NewJob
 from awa.core.tasks.task import is_async
@@ -51,7 +52,14 @@ from awa.workflows.values.identity import (
 from awa.workflows.values.lost_changes import CapturedObjects, watch
 from awa.workflows.values.private_attributes import restored
 from awa.workflows.values.same_call import as_recorded
-from awa.workflows.values.storing import are_scalars, call_digest, omitted_in, reason_of, unwrapped
+from awa.workflows.values.storing import (
+    are_scalars,
+    call_digest,
+    first_annotation,
+    omitted_in,
+    reason_of,
+    unwrapped,
+)
 
 # The pause after a failed attempt of a step begins at one second, and doubles up to this.
 BACKOFF_MAX_S: Final = 3_600.0
@@ -388,7 +396,7 @@ class Step[T](Call[T]):
         if not self._is_plain and self._objects is None:
             self._objects = watch(replay, self, self._arguments)
         if self.is_async:
-            work = self.function(*transaction, *self.args, **self.kwargs)
+            work = self._coroutine(replay, transaction)
         else:
             call = partial(self.function, *transaction, *self.args, **self.kwargs)
             work = awaited(host.call_in_thread(call, replay.admit_step))
@@ -421,6 +429,16 @@ class Step[T](Call[T]):
             )
         if details or self.followers or not self._is_plain:
             entry.notes = self._notes(replay, details)
+
+    def _coroutine(self, replay: Replay, transaction: tuple[object, ...]) -> Any:
+        try:
+            return self.function(*transaction, *self.args, **self.kwargs)
+        except TypeError as problem:  # the arguments don't fit
+            # The name alone doesn't decide, because the application may have such a class too.
+            if not transaction and first_annotation(self.function) == "Transaction":
+                message = f"step {self.key} can't be called: {problem}"
+                replay.refuse(message, f"if it takes an awa.Transaction, {IMPORT_HINT}")
+            raise
 
     def _notes(self, replay: Replay, details: Details | None) -> str | None:
         others = [step for step in replay.running.values() if step is not self]

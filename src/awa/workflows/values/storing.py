@@ -408,10 +408,7 @@ def describe(function: Callable[..., Any], workflow: Workflow) -> tuple[Reader, 
         return reader_of(Any), False
     key = (code, hints.get("return"), type(function))
     if (cached := workflow.steps.get(key)) is None:
-        first = next(iter(signature_of(function).parameters.values()), None)
-        annotation = None if first is None else first.annotation
-        if isinstance(annotation, ForwardRef):
-            annotation = annotation.__forward_arg__
+        annotation = first_annotation(function)
         if isinstance(annotation, str):  # it may be imported for type checkers only
             takes = annotation == "awa.Transaction" or _is_transaction(
                 inner.__globals__.get(annotation)
@@ -424,6 +421,13 @@ def describe(function: Callable[..., Any], workflow: Workflow) -> tuple[Reader, 
         cached = workflow.steps[key] = reader, takes
     described: tuple[Reader, bool] = cached
     return described
+
+
+def first_annotation(function: Callable[..., Any]) -> Any:
+    """Return the annotation of the first parameter, as text if it can't be resolved."""
+    first = next(iter(signature_of(function).parameters.values()), None)
+    annotation = None if first is None else first.annotation
+    return annotation.__forward_arg__ if isinstance(annotation, ForwardRef) else annotation
 
 
 def _is_transaction(hint: object) -> bool:
