@@ -22,6 +22,7 @@ import orjson
 from awa.core import lazy
 from awa.core.errors import FieldProblem, ValidationError
 from awa.core.json import plain_value
+from awa.core.support.objects import DICTS, FROZEN_DICTS
 
 if TYPE_CHECKING:
     import pydantic
@@ -41,7 +42,7 @@ _SCALARS: Final = PLAIN - {list, dict} | {bytes, UUID, Decimal, date, timedelta}
 _LOSSY_CONVERSIONS: Final = frozenset(
     {(bytes, str), (bytearray, str), (str, bytes), (str, Decimal)}
 )
-_COLLECTIONS: Final = (dict, list, tuple, set, frozenset)
+_COLLECTIONS: Final[tuple[type[Any], ...]] = (*DICTS, list, tuple, set, frozenset)
 _LOOKUPS: Final = ("__getitem__", "__missing__", "_fields", "move_to_end")
 SECRET_MASK: Final = "**********"  # what pydantic writes instead of a secret
 _DEPTH_MAX_LEVELS: Final = 300  # deeper than the JSON encoders allow
@@ -50,6 +51,8 @@ NAMED_MAX_CHANGES: Final = 10
 
 ZONE_LOST: Final = "with a fixed offset instead of its time zone"
 _AS_LIST: Final = "as list instead of tuple"
+_AS_DICT: Final = "as dict instead of frozendict"
+_HARMLESS: Final = (_AS_LIST, _AS_DICT)
 MODEL_DUMP: Final = 'model_dump(mode="json")'
 PASS_DUMP: Final = f"for a library's model, pass its {MODEL_DUMP} and receive it as a dict"
 AVOID_TABLE: Final = "a table model skips validation, so use its id, or a model without table=True"
@@ -71,8 +74,8 @@ def per_class[T](function: Callable[[type[Any]], T]) -> Callable[[type[Any]], T]
 
 
 def refuse_changes(owner: str, changes: Iterable[Change]) -> None:
-    """Raise ValidationError if there is a change, except that a tuple may become a list."""
-    refused = dict.fromkeys(change for change in changes if change.description != _AS_LIST)
+    """Raise ValidationError if there is a change, except that a collection may become mutable."""
+    refused = dict.fromkeys(change for change in changes if change.description not in _HARMLESS)
     if not refused:
         return
     place, description, remedy, annotation = next(iter(refused))
@@ -104,7 +107,7 @@ def table_change(original: object, read: object) -> Change | None:
         (
             change
             for change in changes(original, read)
-            if change.remedy == AVOID_TABLE and change.description != _AS_LIST
+            if change.remedy == AVOID_TABLE and change.description not in _HARMLESS
         ),
         None,
     )
@@ -207,6 +210,9 @@ def _of_other_type(original: Any, read: Any, place: str) -> Iterator[Change]:
     if type(original) is tuple and type(read) is list:
         yield Change(place, _AS_LIST, "")
         yield from _in_collection(original, read, place)
+    elif type(original) in FROZEN_DICTS and type(read) is dict:
+        yield Change(place, _AS_DICT, "")
+        yield from _in_collection(original, read, place)
     elif not is_listed and not (type(original) is int and type(read) is float and original == read):
         yield _masked_secret(original, read, place) or _other_type(original, read, place)
 
@@ -256,7 +262,7 @@ def required_exclusions(value: Any, place: str = "") -> Iterator[Change]:
                     "give the field a default, or remove exclude=True",
                 )
     if isinstance(value, _COLLECTIONS):
-        for item in value.values() if isinstance(value, dict) else value:
+        for item in value.values() if isinstance(value, DICTS) else value:
             yield from required_exclusions(item, f"{place}[…]")
     else:
         for name in _compared_fields(type(value)) or ():
@@ -297,8 +303,8 @@ def _annotation(value: Any, items: str = "") -> str:
     if type(value) not in _COLLECTIONS or not value:
         return name
     first = next(iter(value))
-    if type(value) is dict:
-        return f"dict[{type(first).__name__}, {items or type(value[first]).__name__}]"
+    if type(value) in DICTS:
+        return f"{name}[{type(first).__name__}, {items or type(value[first]).__name__}]"
     return f"{name}[{items or type(first).__name__}{', ...' if type(value) is tuple else ''}]"
 
 

@@ -29,6 +29,7 @@ from awa.core.arguments.changed_values import (
 )
 from awa.core.arguments.factories import is_computed
 from awa.core.json import has_nul
+from awa.core.support.objects import FROZEN_DICTS
 
 Details: TypeAlias = dict[str, Any]
 # Returns a JSON value as the class with this name, without the omitted keys. Raises ValueError.
@@ -213,7 +214,9 @@ def _may_be_default(field: Any, value: Any) -> bool:
 
 
 def with_part(value: Any, key: Any, part: object) -> Any:
-    """Return a value with another item or field. Only a tuple is copied."""
+    """Return a value with another item or field. Only a tuple or a frozendict is copied."""
+    if isinstance(value, FROZEN_DICTS):
+        return type(value)({**value, key: part})
     if isinstance(value, tuple):
         return tuple.__new__(type(value), (*value[:key], part, *value[key + 1 :]))
     if is_model(value):

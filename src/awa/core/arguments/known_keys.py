@@ -14,6 +14,7 @@ Path: TypeAlias = tuple[str, ...]
 
 _CLASSES: Final = ("model-fields", "dataclass-args", "typed-dict")
 _LISTS: Final = ("list", "set", "frozenset", "generator", "tuple")
+_DICTS: Final = ("dict", "frozendict")
 _OPEN: Final = ("any", "call", "function-before", "function-wrap", "function-plain", "chain")
 # By the type of a schema that only wraps another: the key of the inner one.
 _WRAPPERS: Final = {
@@ -103,7 +104,7 @@ class KnownKeys:
         if type(value) is list:
             return node["type"] in _LISTS
         if node["type"] not in _CLASSES:
-            return bool(node["type"] == "dict")
+            return node["type"] in _DICTS
         tags = self._fields_in(node, config).tags
         return all(value[key] in expected for key, expected in tags.items() if key in value)
 
@@ -154,7 +155,7 @@ def is_unset(key: str, details: object) -> bool:
 
 def _items(node: Any, value: Any) -> Iterator[tuple[str, Any, Any]]:
     """Yield the key, the schema and the value of each item of a collection."""
-    if node["type"] == "dict" and type(value) is dict and "values_schema" in node:
+    if node["type"] in _DICTS and type(value) is dict and "values_schema" in node:
         yield from ((key, node["values_schema"], item) for key, item in value.items())
     elif node["type"] in _LISTS and type(value) is list and (schemas := node.get("items_schema")):
         schemas = schemas if type(schemas) is list else [schemas]  # a tuple has one for each item

@@ -1,8 +1,16 @@
-"""Create thousands of objects at once, and replace an attribute for a while."""
+"""Recognise dicts, create thousands of objects at once, and replace an attribute for a while."""
 
+import builtins
 import gc
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from typing import Any, Final
+
+# `frozendict` is new in Python 3.15, and isn't a subclass of `dict`.
+FROZEN_DICTS: Final[tuple[type[Any], ...]] = (
+    (vars(builtins)["frozendict"],) if "frozendict" in vars(builtins) else ()
+)
+DICTS: Final[tuple[type[Any], ...]] = (dict, *FROZEN_DICTS)
 
 
 def create_all[T](objects: Iterable[T]) -> list[T]:

@@ -16,7 +16,10 @@ from awa.workflows.values.exact import JSON, is_same
 
 _CLASSES: Final = ("model", "dataclass", "enum")
 _CONSTANT_FACTORIES: Final = (None, list, dict, set, tuple, frozenset)
-_ITEMS: Final = {"list": "items", "set": "items", "frozenset": "items", "dict": "values"}
+_ITEMS: Final = {
+    **dict.fromkeys(("list", "set", "frozenset"), "items"),
+    **dict.fromkeys(("dict", "frozendict"), "values"),
+}
 _SEQUENCES: Final = (list, tuple, deque)
 
 

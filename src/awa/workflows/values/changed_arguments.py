@@ -8,6 +8,7 @@ from typing import Any, ClassVar, Final, TypeAlias
 
 from awa.core.arguments.details import fields_of, is_model, with_part
 from awa.core.job import Job
+from awa.core.support.objects import DICTS
 from awa.workflows.values.private_attributes import Private, differences, private_of, put_private
 from awa.workflows.values.storing import digest_of
 from awa.workflows.values.typed import typed_if_exact, untyped
@@ -185,7 +186,7 @@ def members_of(value: Any) -> dict[Any, Any] | None:
         with suppress(ValueError):  # the variable isn't assigned yet
             return {"value": value.cell_contents}
         return {}
-    if isinstance(value, dict):
+    if isinstance(value, DICTS):
         return dict(value)
     if isinstance(value, list | tuple | deque):
         return dict(enumerate(value))

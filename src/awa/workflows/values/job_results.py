@@ -10,6 +10,7 @@ from awa.core.arguments.changed_values import PLAIN, Change, are_equal, changes
 from awa.core.arguments.details import fields_of, parts_of
 from awa.core.arguments.signature import Signature
 from awa.core.arguments.unset import Keys
+from awa.core.support.objects import FROZEN_DICTS
 from awa.workflows.values.private_attributes import restored
 from awa.workflows.values.storing import omitted_in, task_reader
 from awa.workflows.values.unknown_fields import unknown_keys
@@ -45,7 +46,7 @@ def _losses(original: Any, read: Any, place: str) -> Iterator[Change]:
         and isinstance(read, Mapping)
         and any(type(key) is not str and key not in read for key in original)
     )
-    if has_other_keys or not (kind in PLAIN or kind in (tuple, type(read))):
+    if has_other_keys or not (kind in PLAIN or kind in (tuple, *FROZEN_DICTS, type(read))):
         yield from changes(original, read, place)
         return
     others = parts_of(read)

@@ -18,12 +18,13 @@ from awa.core.arguments.details import fields_of, is_model
 from awa.core.interpreter.reachable import is_application, package_of, reachable_from
 from awa.core.job import Job
 from awa.core.logs import Log
+from awa.core.support.objects import DICTS
 from awa.workflows.definition import Workflow
 from awa.workflows.values.changed_arguments import Snapshot, members_of
 
 WATCHED_MAX_MEMBERS: Final = 2_000
 WATCHED_MAX_LEVELS: Final = 20
-_COLLECTIONS: Final = (dict, list, set, tuple, deque)
+_COLLECTIONS: Final[tuple[type[Any], ...]] = (*DICTS, list, set, tuple, deque)
 _PRIVATE: Final = "__pydantic_private__"
 
 log = Log("awa.worker")

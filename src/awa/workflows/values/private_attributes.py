@@ -11,6 +11,7 @@ from typing import Any, Final, TypeAlias
 
 from awa.core.arguments.details import fields_of, is_model, restore
 from awa.core.job import Job
+from awa.core.support.objects import DICTS
 from awa.workflows.values.typed import build, typed_if_exact, untyped
 
 # By the path of the model and the attribute's name.
@@ -66,7 +67,7 @@ def _attributes(
         return
     if isinstance(value, list | tuple | deque):
         parts: Any = enumerate(value)
-    elif isinstance(value, dict):
+    elif isinstance(value, DICTS):
         parts = value.items()
     elif (fields := fields_of(value)) is not None:
         parts = fields.items()

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from awa.core.arguments.decorators import decorators_of
+from awa.core.support.objects import DICTS
 
 
 def unknown_keys(document: Any, value: Any) -> Iterator[str]:
@@ -11,7 +12,7 @@ def unknown_keys(document: Any, value: Any) -> Iterator[str]:
     if isinstance(document, list) and isinstance(value, list | tuple):
         for pair in zip(document, value, strict=False):
             yield from unknown_keys(*pair)
-    elif isinstance(document, dict) and isinstance(value, dict) and len(document) == len(value):
+    elif isinstance(document, dict) and isinstance(value, DICTS) and len(document) == len(value):
         for (key, item), converted in zip(document.items(), value.values(), strict=True):
             yield from unknown_keys(item, value.get(key, converted))
     elif isinstance(document, dict) and (fields := fields_by_key(value)) is not None:
@@ -22,8 +23,8 @@ def unknown_keys(document: Any, value: Any) -> Iterator[str]:
 def fields_by_key(value: Any) -> Mapping[str, Any] | None:
     """Return the fields by their keys in JSON. None if the type has its own rule for other keys."""
     kind = type(value)
-    if isinstance(value, dict):
-        return value
+    if isinstance(value, DICTS):
+        return dict(value)
     config = getattr(kind, "model_config", None) or getattr(kind, "__pydantic_config__", {})
     if config.get("extra") or decorators_of(kind).reshapes:
         return None
