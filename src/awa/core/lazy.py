@@ -14,6 +14,7 @@ import os
 import sys
 import threading
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from importlib import import_module
 from typing import Any, Final, ForwardRef
 
@@ -43,6 +44,19 @@ def load(path: str, attribute: str = "") -> Any:
     finally:
         if has_turn:
             lock.release()
+
+
+def load_if_declared(path: str) -> None:
+    """Import a module and its packages, but only those that a `lazy import` has put off.
+
+    The path may come from the database, so it can't import anything that the code doesn't.
+    """
+    parts = path.split(".")
+    for count in range(1, len(parts) + 1):
+        prefix = ".".join(parts[:count])
+        if path not in sys.modules and prefix in getattr(sys, "lazy_modules", ()):
+            with suppress(ImportError):  # `lazy from` also lists names that aren't modules
+                load(prefix)
 
 
 def module(path: str) -> Any:

@@ -164,6 +164,7 @@ async def _set_up(
     threshold, conn.prepare_threshold = conn.prepare_threshold, None
     if is_background:
         trace_only_jobs(conn)
+    register_dumpers(conn.adapters)  # with `-X lazy_imports=all`, they aren't registered yet
     register_loaders(conn)
     watch_commits(conn)
     forwarding.add_outbox(conn)

@@ -7,6 +7,7 @@ from typing import Any, NoReturn
 
 from pydantic_core import from_json, to_json
 
+from awa.core import lazy
 from awa.core.context import CURRENT_REPLAY
 from awa.core.engine.working.results import encode_result
 from awa.core.errors import text_of
@@ -67,6 +68,9 @@ def read_error(text: str | bytes, step: str, users: Sequence[object]) -> Termina
 
 def _class_named(name: str, module: str, users: Sequence[str]) -> type[TerminalError]:
     """Find a class, which may have moved since, or have been defined in `__main__`."""
+    # A replay skips the step, which may be all that triggers a `lazy import` of the class.
+    lazy.load_if_declared(module)
+    imported = [getattr(sys.modules.get(user), name, None) for user in (module, *users)]
     kinds = [TerminalError]
     for kind in kinds:
         kinds += kind.__subclasses__()
@@ -74,7 +78,6 @@ def _class_named(name: str, module: str, users: Sequence[str]) -> type[TerminalE
     by_module = {kind.__module__: kind for kind in kinds if kind.__qualname__ == name}
     if module in by_module:
         return by_module[module]
-    imported = [getattr(sys.modules.get(user), name, None) for user in (module, *users)]
     fitting = [kind for kind in by_module.values() if kind in imported]
     if len(candidates := fitting or list(by_module.values())) == 1:
         return candidates[0]

@@ -10,6 +10,7 @@ from typing import Any, Final
 import pydantic
 from pydantic_core import from_json, to_json
 
+from awa.core import lazy
 from awa.core.arguments.changed_values import are_equal
 from awa.core.arguments.details import Details, class_name
 from awa.core.arguments.unset import Keys, without_constant_defaults
@@ -59,7 +60,7 @@ def untyped(pair: list[Any]) -> Any:
 
 
 def build(name: str, content: object, omitted: Keys | None = None) -> Any:
-    """Return a JSON value as a class of data. Nothing is imported. Raises ValueError."""
+    """Return a JSON value as a class of data. Raises ValueError."""
     return _type_named(name).read(to_json(content), omitted)
 
 
@@ -74,6 +75,7 @@ def rebuild(original: object, content: object) -> tuple[Any, Details]:
 
 def _type_named(name: str) -> JsonType:
     module, _, path = name.partition(":")
+    lazy.load_if_declared(module)
     kind: Any = reduce(
         lambda at, part: getattr(at, part, None), path.split("."), sys.modules.get(module)
     )
