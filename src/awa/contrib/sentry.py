@@ -15,7 +15,7 @@ from awa.apps.client.client import AsyncClient
 from awa.apps.worker.running.job import RunningJob
 from awa.apps.worker.support.exceptions import error_in
 from awa.core.job import Job
-from awa.core.outcome import TerminalError
+from awa.core.outcome import terminal_error_in
 from awa.core.query.redaction.masking import Mask
 from awa.core.tasks.task import CallNext, JobEvent
 from awa.core.telemetry import tracing
@@ -103,7 +103,7 @@ class _Reporter:
     def _report(self, job: Job[Any], raised: Exception) -> None:
         if isinstance(job, RunningJob) and job._has_ended_at_timeout():
             return  # `ended` has reported that, and this late error counts for nothing
-        is_final = isinstance(raised, TerminalError) or job.attempt >= job.max_attempts
+        is_final = terminal_error_in(raised) is not None or job.attempt >= job.max_attempts
         if (is_final or self.retries) and (problem := error_in(raised)) is not None:
             _capture(problem)
 

@@ -124,12 +124,21 @@ def decision_in(result: object) -> Decision | None:
 
     A `TaskGroup` wraps it in a group. The first decision counts, unless the group has an error.
     """
+    return _first_if_all(Decision, result)
+
+
+def terminal_error_in(problem: object) -> TerminalError | None:
+    """Return a TerminalError, or the first one of a group that has no other errors, or None."""
+    return _first_if_all(TerminalError, problem)
+
+
+def _first_if_all[E](kind: type[E], result: object) -> E | None:
     waiting = [result]
     first = None
     while waiting:
         if isinstance(part := waiting.pop(), ExceptionGroup):
             waiting += part.exceptions
-        elif isinstance(part, Decision):
+        elif isinstance(part, kind):
             first = part
         else:
             return None

@@ -35,7 +35,7 @@ from awa.core.errors import text_of
 from awa.core.job import Job
 from awa.core.json import refuse_not_finite
 from awa.core.options import check_task_timeout
-from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError
+from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, terminal_error_in
 from awa.core.tasks.task import Handler, Task
 
 
@@ -182,7 +182,7 @@ class _Call:
         """Return whether this was the last attempt."""
         if isinstance(self._job, RunningJob):
             problem = self._job._missed_timeout(problem) or problem
-        last = isinstance(problem, TerminalError) or self._job.attempt >= self._job.max_attempts
+        last = terminal_error_in(problem) is not None or self._job.attempt >= self._job.max_attempts
         if not (last and isinstance(error := error_in(problem), Exception)):
             return False
         self.result.errors.append(error_of(error))

@@ -13,7 +13,7 @@ from awa.core.context import CURRENT_REPLAY
 from awa.core.db.errors import is_lost_connection
 from awa.core.errors import Conflict, text_of
 from awa.core.interpreter.cycles import free_soon
-from awa.core.outcome import Decision, TerminalError, decision_in
+from awa.core.outcome import Decision, decision_in, terminal_error_in
 from awa.core.support.annotations import IMPORT_HINT
 from awa.core.support.waiting import Backoff
 from awa.core.tasks.prepare import NewJob
@@ -462,14 +462,17 @@ class Step[T](Call[T]):
     def _note_failure(self, replay: Replay, entry: Entry, problem: Exception) -> bool:
         """Store a failure in the entry. Returns False if the workflow's attempt must end."""
         limit = self._options._max_attempts
-        if isinstance(problem, WorkflowError) or decision_in(problem) is not None:
+        terminal = terminal_error_in(problem)
+        if isinstance(terminal, WorkflowError) or decision_in(problem) is not None:
             return False
         has_tried_to_commit = self.takes_transaction and entry.value is not None
         if has_tried_to_commit and (isinstance(problem, Conflict) or is_lost_connection(problem)):
             return False  # the step may have committed; the next attempt reads that in the journal
         free_soon(replay.causes.get(self))
         replay.causes[self] = problem
-        if not isinstance(problem, TerminalError):
+        if terminal is not None:
+            problem = terminal
+        else:
             if limit is None:
                 return False
             self._failures += 1

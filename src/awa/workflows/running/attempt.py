@@ -12,7 +12,14 @@ from typing import Any, Final
 from awa.core.errors import AwaError, Conflict
 from awa.core.job import ROUND_KEY, Job, round_of
 from awa.core.logs import Log
-from awa.core.outcome import DELAY_MAX_S, Cancel, RetryAfter, Snooze, TerminalError, decision_in
+from awa.core.outcome import (
+    DELAY_MAX_S,
+    Cancel,
+    RetryAfter,
+    Snooze,
+    decision_in,
+    terminal_error_in,
+)
 from awa.core.tasks.prepare import WORKFLOW_KEY, NewJob
 from awa.core.tasks.scopes import prepare_thread
 from awa.core.telemetry import tracing
@@ -181,7 +188,7 @@ class _Attempt:
         row = self._attempt.row
         if (decision := decision_in(error)) is not None:
             return isinstance(decision, Cancel)
-        return isinstance(error, TerminalError) or row.attempt >= row.max_attempts
+        return terminal_error_in(error) is not None or row.attempt >= row.max_attempts
 
     async def _log_unreceived(self, replay: Replay) -> None:
         """Warn of the signals that are left at the end."""

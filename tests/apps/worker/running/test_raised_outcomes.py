@@ -104,3 +104,33 @@ async def test_outcome_in_a_group_does_not_hide_an_error():
 def test_invalid_delay_is_rejected(delay):
     with pytest.raises(awa.ValidationError, match="seconds"):
         awa.RetryAfter(delay)
+
+
+@pytest.mark.parametrize(
+    ("other", "outcome"), [(awa.TerminalError("too"), "failed"), (KeyError("sku"), "retried")]
+)
+async def test_group_fails_at_once_if_all_its_errors_are_terminal(other, outcome):
+    client = awa.AsyncClient()
+
+    @client.task
+    async def both():
+        raise ExceptionGroup("tasks", [awa.TerminalError("no"), ExceptionGroup("inner", [other])])
+
+    ran = await testing.run_job(client, both, reraise=False)
+    assert (ran.outcome, ran.error["kind"]) == (outcome, "ExceptionGroup")
+
+
+async def test_workflow_catches_the_terminal_error_in_the_group_of_a_step():
+    client = awa.AsyncClient()
+
+    async def charge():
+        raise ExceptionGroup("tasks", [awa.TerminalError("declined")])
+
+    @client.workflow
+    async def flow():
+        try:
+            await awa.step(charge)
+        except awa.TerminalError as error:
+            return str(error)
+
+    assert (await testing.run_job(client, flow.draft())).returned == "declined"

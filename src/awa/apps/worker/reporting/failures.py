@@ -23,7 +23,7 @@ from awa.core.engine.observing.metrics import about_later_jobs
 from awa.core.engine.working.finish import AttemptError
 from awa.core.errors import AwaError
 from awa.core.logs import Log, as_typed
-from awa.core.outcome import TerminalError
+from awa.core.outcome import terminal_error_in
 from awa.core.query.redaction.masking import MASKED
 from awa.core.units.formatting import attempt_limit, attempts, format_span, plural
 
@@ -232,7 +232,7 @@ def _why_no_retry(failure: Failure) -> str:
     row = failure.attempt.row
     if row.attempt == attempt_limit(row) or failure.ending.outcome != "failed":
         return ""
-    if isinstance(failure.ending.exception, TerminalError):
+    if terminal_error_in(failure.ending.exception) is not None:
         return ", because a TerminalError is never retried"
     is_killer = failure.error["kind"] == WORKER_KILLED  # which says why
     if "celery" in (row.metadata or ()) and not is_killer:

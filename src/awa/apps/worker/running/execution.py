@@ -46,7 +46,15 @@ from awa.core.job import CURRENT_JOB, KEEP_KEY, Job
 from awa.core.json import bounded
 from awa.core.logs import Log
 from awa.core.options import EXPIRES_KEY
-from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, WaitForCallback, decision_in
+from awa.core.outcome import (
+    Cancel,
+    RetryAfter,
+    Snooze,
+    TerminalError,
+    WaitForCallback,
+    decision_in,
+    terminal_error_in,
+)
 from awa.core.pydantic_errors import field_problems
 from awa.core.tasks.task import Task, Tasks
 
@@ -206,10 +214,8 @@ def decide(result: object) -> AttemptResult:
             text = bounded(text_of(reason), ERROR_MAX_CHARS)
             error = AttemptError(error=text, kind="Cancel") if text else None
             return AttemptResult("cancelled", error=error)
-        case TerminalError():
-            return _failed(result, "failed")
         case BaseException():
-            return _failed(result)
+            return _failed(result, "retried" if terminal_error_in(result) is None else "failed")
         case WaitForCallback(token):
             return _waiting(token)
         case _ if inspect.isawaitable(result):
