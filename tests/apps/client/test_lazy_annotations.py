@@ -1,6 +1,7 @@
 """An application's annotations may name what it imports only for type checkers."""
 
 from dataclasses import dataclass
+from types import ModuleType
 from typing import TYPE_CHECKING
 
 import pytest
@@ -134,3 +135,14 @@ async def test_argument_with_a_field_of_such_a_type_is_refused_with_the_remedy(o
 
     with pytest.raises(awa.ValidationError, match=r"Hidden.*TYPE_CHECKING"):
         await run_job(offline, bill.draft(Order(1)))
+
+
+async def test_only_parameter_may_name_a_class_of_a_module_that_is_still_loading(offline):
+    models = ModuleType("models")
+
+    @offline.task
+    def ship(order: models.Order):
+        return order
+
+    models.Order = int
+    assert (await run_job(offline, ship.draft(7))).returned == 7

@@ -411,7 +411,7 @@ class Signature:
             # Resolve this annotation alone, so that an unresolvable one beside it does no harm.
             holder = SimpleNamespace(__annotations__={"it": written})
             return get_type_hints(holder, self._globals, self.names, include_extras=True)["it"]
-        except NameError as problem:
+        except (NameError, AttributeError) as problem:  # a module may still be loading
             raise invalid_field(
                 "args",
                 f"an annotation of {self.name} can't be resolved: {problem}",
