@@ -5,7 +5,6 @@ from collections.abc import Callable, Generator, Mapping
 from contextlib import suppress
 from functools import partial
 from inspect import Parameter
-from types import UnionType
 from typing import (
     Annotated,
     Any,
@@ -190,7 +189,7 @@ def with_sorted_sets(values: dict[str, Any], text: bytes) -> bytes:
 
 def field_type(parameter: Parameter, hint: Any, is_supplied: bool) -> Any:
     """Return the type under which a parameter is stored."""
-    if get_origin(hint) in (Union, UnionType):
+    if get_origin(hint) is Union:
         # The cache of `typing` takes `A | B` for `B | A`, but pydantic reads them differently.
         hint = Annotated[hint, repr(hint)]
     elif get_origin(hint) is Generator:  # pydantic takes it for an Iterable

@@ -12,7 +12,7 @@ from decimal import Decimal
 from enum import Enum
 from itertools import chain
 from operator import attrgetter
-from types import NoneType, UnionType
+from types import NoneType
 from typing import Any, Final, Literal, TypeAlias, Union, get_args, get_origin, get_type_hints
 from uuid import UUID
 
@@ -53,7 +53,7 @@ def check_of(hint: Any, outer: tuple[Any, ...] = ()) -> Check:
         if hint in _EXACT:
             return _of_types(hint)
         return _is_finite_json if any(issubclass(kind, BaseModel) for kind in outer) else _is_json
-    if origin in (Union, UnionType) and len(inner) == 2 and NoneType in inner:
+    if origin is Union and len(inner) == 2 and NoneType in inner:
         present = check_of(inner[1] if inner[0] is NoneType else inner[0], outer)
         return lambda values: present([value for value in values if value is not None])
     if origin is not None or not isinstance(hint, type) or hint in outer:
@@ -165,7 +165,7 @@ def _is_stored_as_it_is(field: FieldInfo) -> bool:
 
 def _is_plain_type(hint: Any) -> bool:
     origin = get_origin(hint)
-    if origin in (list, dict, Union, UnionType):
+    if origin in (list, dict, Union):
         keys = get_args(hint)[:1] if origin is dict else ()
         return keys in ((), (str,), (Any,)) and all(map(_is_plain_type, get_args(hint)))
     if origin is Literal:

@@ -4,7 +4,7 @@ import sys
 from datetime import date, datetime, timedelta
 from decimal import Decimal
 from inspect import Parameter
-from types import FrameType, NoneType, UnionType
+from types import FrameType, NoneType
 from typing import Any, Final, Union, get_args, get_origin
 from uuid import UUID
 
@@ -25,7 +25,7 @@ def is_untyped(parameter: Parameter) -> bool:
 
 def is_basic(hint: Any) -> bool:
     """Return whether a type is one that pydantic can always store."""
-    if get_origin(hint) in (list, dict, set, tuple, Union, UnionType):
+    if get_origin(hint) in (list, dict, set, tuple, Union):
         return all(map(is_basic, get_args(hint)))
     return hint in _BASIC
 
@@ -36,7 +36,7 @@ def is_json(hint: Any) -> bool:
     args = get_args(hint)
     if origin is dict:
         return args[:1] == (str,) and all(map(is_json, args[1:]))
-    if origin in (Union, UnionType):  # pydantic may choose another member for a parsed value
+    if origin is Union:  # pydantic may choose another member for a parsed value
         return len(args) == 2 and NoneType in args and all(map(is_json, args))
     return all(map(is_json, args)) if origin is list else hint in _JSON
 

@@ -10,7 +10,7 @@ from datetime import date, datetime
 from decimal import Decimal
 from enum import Enum
 from inspect import Parameter
-from types import NoneType, SimpleNamespace, UnionType
+from types import NoneType, SimpleNamespace
 from typing import (
     Annotated,
     Any,
@@ -137,7 +137,7 @@ def _of_hint(hint: Any, outer: tuple[type, ...]) -> Accepted:
     inner = get_args(hint)
     if origin in (Annotated, Required, NotRequired):
         return ANY if _converts(inner[1:]) else _of_hint(inner[0], outer)
-    if origin in (Union, UnionType):
+    if origin is Union:
         return {"type": "union", "members": [_of_hint(member, outer) for member in inner]}
     if origin is Literal:
         return _choice(inner)

@@ -71,7 +71,7 @@ def _json_type(hint: Any) -> Any:
     match get_origin(hint):
         case typing.Literal:
             return StrictStr
-        case types.UnionType | typing.Union:
+        case typing.Union:
             return reduce(or_, map(_json_type, get_args(hint)))
     return dict[str, Any] if get_origin(hint) is Mapping else _Texts
 

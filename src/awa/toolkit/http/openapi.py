@@ -1,7 +1,6 @@
 """Complete the OpenAPI description: errors, authentication and examples."""
 
 from collections.abc import Collection, Iterator
-from types import UnionType
 from typing import (
     Annotated,
     Any,
@@ -52,8 +51,8 @@ def fields_of(
 
 
 def _as_objects(hint: Any) -> Any:
-    if (origin := get_origin(hint)) in (list, UnionType):
-        return (list if origin is list else Union)[*map(_as_objects, get_args(hint))]
+    if (origin := get_origin(hint)) in (list, Union):
+        return origin[*map(_as_objects, get_args(hint))]
     return dict[str, Any] if is_typeddict(hint) else hint
 
 

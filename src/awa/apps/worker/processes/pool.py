@@ -5,7 +5,6 @@ Each process runs one handler at a time, so killing it affects no other job.
 
 import asyncio
 import os
-import sys
 from collections.abc import Awaitable, Callable, Container
 from typing import Any, Final
 
@@ -41,7 +40,7 @@ class Processes:
     def __init__(self, tasks: Tasks, size: int) -> None:
         child.refuse_while_importing()
         self._tasks = tasks
-        self._permits = Permits(size or _cores())
+        self._permits = Permits(size or os.process_cpu_count() or 1)
         self._idle: list[_Process] = []
         self._all: set[_Process] = set()
         self.waiting: set[Attempt] = set()
@@ -219,7 +218,3 @@ class _Process(Child):
         self._passing_on = asyncio.get_running_loop().call_later(
             SYNC_INTERVAL_S, self._pass_on_stop, job, now
         )
-
-
-def _cores() -> int:
-    return len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1
