@@ -4,6 +4,7 @@ import inspect
 import pydoc
 import re
 import sys
+from annotationlib import Format
 from typing import Any, is_typeddict
 
 import pytest
@@ -52,7 +53,7 @@ def public(request) -> dict[Any, str]:
 def signature_of(thing: Any) -> inspect.Signature:
     if thing.__init__ is Exception.__init__:  # which has no signature to inspect
         return inspect.signature(lambda *args: None)
-    return inspect.signature(thing)
+    return inspect.signature(thing, annotation_format=Format.STRING)
 
 
 def parameters_of(thing: Any) -> set[str]:
