@@ -241,7 +241,9 @@ $(LOWEST)/.made: $(STAMP) tests/upgrades/lowest.py
 
 .PHONY: lowest
 lowest: $(LOWEST)/.made ## Run some tests with the lowest versions that pyproject.toml allows
-	$(REPEAT) $(LOWEST)/bin/python -m pytest -n $(WORKERS) --dist loadfile -m "not soak and not long" $(LOWEST_TESTS) $(ARGS)
+	@# Some of these versions use what Python has deprecated since.
+	$(REPEAT) $(LOWEST)/bin/python -m pytest -n $(WORKERS) --dist loadfile -W ignore::DeprecationWarning \
+	    -m "not soak and not long" $(LOWEST_TESTS) $(ARGS)
 
 .PHONY: newest
 newest: ## Run the tests of internals with the newest Python and dependencies, without constraints

@@ -18,7 +18,7 @@ INDIRECT = {
     "click": "8.2.1",
     "opentelemetry-sdk": "1.24.0",
     "kombu": "5.3.0",
-    "anyio": "4.8.0",
+    "anyio": "4.10.0",
     "typing-inspection": "0.4.2",
 }
 
