@@ -18,7 +18,7 @@ STEPS = 24
 
 async def submit_many(conn, count, op_kind="cancel", spec="{}"):
     await conn.execute(SUBMIT, [op_kind, spec, await add_jobs(conn, count)])
-    await conn.execute("ANALYZE awa.batch_operations")
+    await conn.execute("ANALYZE awa.batch_operations, awa.ready_entries")
 
 
 @pytest.fixture
