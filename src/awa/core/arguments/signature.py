@@ -163,7 +163,7 @@ class Signature:
                 self._adapter  # noqa: B018 - reports unsupported types when the task is defined
         except ValidationError as problem:
             # A class that is defined further down in the module is found at the first call.
-            if not isinstance(problem.__cause__, NameError):
+            if not isinstance(problem.__cause__, NameError | AttributeError):
                 raise
         return None
 
