@@ -13,6 +13,7 @@ from asyncio import AbstractEventLoop
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import cached_property, partial
+from inspect import AGEN_SUSPENDED, getasyncgenstate
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 from weakref import WeakSet, finalize, ref
 
@@ -50,6 +51,7 @@ FOR_ENQUEUES: Final = (
 )
 
 _with_portals: Final[WeakSet[Connector]] = WeakSet()
+_lifetimes: Final[WeakSet[AsyncGenerator[None]]] = WeakSet()
 
 
 class _Loop:
@@ -67,6 +69,7 @@ class _Loop:
         if self.pool.closed and not self.has_opened:  # the application closes what it has opened
             self.has_opened = True
             await anext(self._lifetime)
+            _lifetimes.add(self._lifetime)
         if not wait:
             with mapped_errors():
                 await self.pool.open(wait=False)
@@ -90,7 +93,7 @@ class _Loop:
 async def _close_with_its_loop(weak: ref[_Loop]) -> AsyncGenerator[None]:
     try:
         yield  # `asyncio.run` closes generators after all tasks have ended
-    finally:
+    except GeneratorExit:
         if state := weak():  # otherwise the connections were closed when it was freed
             await state.close()
 
@@ -324,6 +327,15 @@ def _check(field: str, database: object) -> None:
     ):
         expected = "a URL as text, a function that returns one, or an AsyncConnectionPool"
         raise invalid_field(field, f"expected {expected}, got {type(database).__name__}")
+
+
+@atexit.register  # it runs after the function below, which still needs the generators
+def _end_lifetimes() -> None:
+    """End the generators of loops that were never closed. Otherwise Python warns of them."""
+    for lifetime in list(_lifetimes):
+        if getasyncgenstate(lifetime) == AGEN_SUSPENDED:
+            with suppress(StopAsyncIteration):
+                lifetime.asend(None).send(None)
 
 
 @atexit.register
