@@ -64,9 +64,9 @@ class AwaError(Exception):
         fields: Iterable[FieldProblem] = (),
         details: Mapping[str, Any] | None = None,
     ) -> None:
-        self.message = abridged(message, MESSAGE_MAX_CHARS)
+        self.message: str = abridged(message, MESSAGE_MAX_CHARS)
         super().__init__(self.message)
-        self.hint = hint and abridged(hint, MESSAGE_MAX_CHARS)
+        self.hint: str | None = hint and abridged(hint, MESSAGE_MAX_CHARS)
         self.fields: tuple[FieldProblem, ...] = tuple(map(_abridged_problem, fields))
         self.details: dict[str, Any] | None = None if details is None else dict(details)
 

@@ -21,7 +21,7 @@ class Portal:
 
     def __init__(self, used: object = None) -> None:
         """`used` is kept alive until the loop has ended, because a loop doesn't keep its tasks."""
-        self.pid = os.getpid()
+        self.pid: int = os.getpid()
         self._used = used
         self.loop: asyncio.AbstractEventLoop | None = None
         self._join: Callable[[], object] = lambda: None
