@@ -100,6 +100,17 @@ async def test_unknown_kind_of_response_is_rejected(world: World) -> None:
         await world.fetch("SELECT awa.resolve_callback(%s, 'explode')", uuid4())
 
 
+@pytest.mark.parametrize("name", ["p_payload", "p_error"])
+@pytest.mark.parametrize(
+    "value", ["to_jsonb(repeat('x', 3000000))", "to_jsonb(array_fill(1e100000, ARRAY[30]))"]
+)
+async def test_response_above_the_limit_of_metadata_is_rejected(world: World, name, value) -> None:
+    _, callback = await world.waiting()
+    with pytest.raises(errors.InvalidParameterValue, match="at most 2 MiB"):
+        await world.fetch(f"SELECT awa.resolve_callback(%s, 'fail', {name} => {value})", callback)
+    assert (await world.respond(callback, "complete")).outcome == "applied"
+
+
 async def test_response_to_a_running_attempt_is_recorded_until_it_waits(
     world: World,
 ) -> None:

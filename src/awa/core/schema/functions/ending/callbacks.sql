@@ -139,6 +139,9 @@ BEGIN
         -- The payload becomes part of the job's metadata, see awa.is_valid_metadata.
         RAISE EXCEPTION 'the payload of a callback must not be nested more than 250 levels deep'
             USING ERRCODE = '22023';
+    ELSIF greatest(octet_length(p_payload::text), octet_length(p_error::text)) > 2097152 THEN
+        RAISE EXCEPTION 'the payload and the error of a callback may each have at most 2 MiB'
+            USING ERRCODE = '22023', HINT = 'Store the document elsewhere, and send where it is.';
     ELSIF p_timeout_s IS NOT NULL AND NOT p_timeout_s BETWEEN 0.001 AND 315360000 THEN
         RAISE EXCEPTION 'the timeout must be between 0.001 and 315360000 seconds, got %',
             p_timeout_s USING ERRCODE = '22023';
