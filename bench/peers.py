@@ -59,6 +59,11 @@ class System:
         """The folder of its packages."""
         return ENVS / self.name.lower().replace(" ", "-")
 
+    @property
+    def version(self) -> str:
+        """The version of another queue, from its first requirement."""
+        return re.split("==|@", self.requirements[0])[-1]
+
     def python(self) -> Path:
         """Return the path of its Python. The first use creates the environment."""
         if not self.requirements:
@@ -85,11 +90,12 @@ class System:
 
 AWA = System("awa", "awa_runner")
 AWA_CANONICAL = System("awa canonical", "awa_canonical_runner")
-PGQUEUER = System("PgQueuer", "pgqueuer_runner", ("pgqueuer[asyncpg]==1.6.0", "uvloop==0.23.0"))
+PGQUEUER = System("PgQueuer", "pgqueuer_runner", ("pgqueuer[asyncpg]==2.5.0", "uvloop==0.24.0"))
 AWA_PG = System("awa-pg", "awa_pg_runner", ("awa-pg==0.6.9",))
 OBAN = System("Oban", "oban_runner", ("oban==0.7.0",))
-GRAPHILE = System("Graphile Worker", "graphile_runner", ("graphile-worker@0.18.0",), NODE)
-PROCRASTINATE = System("procrastinate", "procrastinate_runner", ("procrastinate==3.10.0",))
+GRAPHILE = System("Graphile Worker", "graphile_runner", ("graphile-worker@0.18.1",), NODE)
+PROCRASTINATE = System("procrastinate", "procrastinate_runner", ("procrastinate==3.12.0",))
+OTHER_QUEUES = (PGQUEUER, AWA_PG, OBAN, GRAPHILE, PROCRASTINATE)
 
 
 def node_systems() -> tuple[System, ...]:

@@ -92,7 +92,16 @@ def _format(line: Line, figure: Figure, run: dict[str, Any]) -> PublishedFigure:
         ratio=table.ratio(figure),
         budget=budget,
         run=_describe(run, line.row),
+        peer=_peer(run, line),
     )
+
+
+def _peer(run: dict[str, Any], line: Line) -> str:
+    """Return the name and the version of the queue that a line compares Awa with, if any."""
+    for name, version in run["peers"].items():
+        if found := re.search(name, line.reference, re.IGNORECASE):
+            return f"{found[0]} {version}"
+    return ""
 
 
 def _describe(run: dict[str, Any], row: str) -> str:

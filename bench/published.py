@@ -28,6 +28,7 @@ class PublishedFigure:
     ratio: str
     budget: str
     run: str
+    peer: str  # the other queue and its version
 
 
 Published = dict[str, PublishedFigure]  # by the key of the line
@@ -54,7 +55,9 @@ def section(published: Published, title: str) -> str:
             lines_by_run[published[line.key].run].append(line)
     parts = []
     for run, measured in lines_by_run.items():
-        caption = textwrap.fill(run, COLUMNS, break_on_hyphens=False)
+        peers = sorted({published[line.key].peer for line in measured} - {""}, key=str.lower)
+        facts = f"{run} {', '.join(peers)}." if peers else run
+        caption = textwrap.fill(facts, COLUMNS, break_on_hyphens=False)
         parts += [f"{_command(measured)}:\n{caption}", _table(published, measured)]
     if missing := [line for line in lines if line.key not in published]:
         parts.append(f"{_command(missing)} measures further figures that aren't published yet.")

@@ -17,7 +17,7 @@ from rich.table import Table
 from rich.text import Text
 
 from bench.lines import Figure, LineResult
-from bench.peers import BenchError
+from bench.peers import OTHER_QUEUES, BenchError
 
 RESULTS = Path(__file__).parent / "results"
 UNFINISHED = "the run has ended before this row did"
@@ -86,6 +86,7 @@ def save(
         "version": version,
         "quick": quick,
         "rounds": rounds,
+        "peers": {system.name.lower(): system.version for system in OTHER_QUEUES},
     }
     document = run | {"machine": _machine(server), "lz4_server": lz4_server, "lines": lines}
     path.parent.mkdir(exist_ok=True)
@@ -97,6 +98,7 @@ def read(path: Path) -> dict[str, Any]:
     try:
         run: dict[str, Any] = json.loads(path.read_text(encoding="utf-8"))
         _ = run["version"], run["quick"], run["rounds"], run["machine"]["server"], run["lz4_server"]
+        _ = run["peers"]
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise BenchError(f"can't read a run from {path}: {error!r}") from error
     return run

@@ -1,4 +1,4 @@
-"""PgQueuer 1.x with its fastest settings: asyncpg, uvloop, a pool, large batches, tuned autovacuum.
+"""PgQueuer with its fastest settings: asyncpg, uvloop, a pool, large batches, tuned autovacuum.
 
 Durability has its default ("durable"). Unlogged tables would be faster but lose the queue in a
 crash.

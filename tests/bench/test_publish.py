@@ -10,7 +10,7 @@ import pytest
 from bench import published, summary, table
 from bench.__main__ import _arguments, main
 from bench.lines import Figure, LineResult
-from bench.peers import BenchError
+from bench.peers import OBAN, BenchError
 from bench.publish import BUDGETS, CHART, NUMBERS, README, ROOT, STORE, pages, publish
 from bench.published import RELEASE_LINES
 from bench.rows import LINES, RELEASE_ROWS
@@ -72,6 +72,7 @@ def test_release_set_replaces_every_figure_and_keeps_the_prose(save, root, page)
     assert prose() == before
     assert set(re.findall(r"(?m)^Awa (.+), 5 rounds", text)) == {"1.2.3"}
     assert "PostgreSQL 15.9 with lz4" in " ".join(text.split())
+    assert f"PostgreSQL 18.6. Oban {OBAN.version}." in " ".join(text.split())
     assert "| undo the move | 777 units (767 to 797) | the move | 7.77 (7.67 to 7.97) |\n" in text
     assert "| Procrastinate: 100 (100 to 100) | 7.77 (7.67 to 7.97) |\n" in text
     budgets = (root / BUDGETS).read_text()
