@@ -17,6 +17,7 @@ from awa.monitoring.diagnosing import diagnosis
 from tests.batch.kit import WORK, add_jobs, check_sums, operate, run_to_end, undone, value
 from tests.batch.ordering import confirmed, now
 from tests.fixtures.waiting import eventually
+from tests.rules import kit as rules
 
 pytestmark = pytest.mark.storage
 
@@ -90,6 +91,19 @@ async def test_requested_hold_of_a_dedupe_covers_jobs_with_an_ordering_key(conn,
     await add_jobs(conn, 2, ordering_key="account")
     await submit(conn, "dedupe", WORK, {"per": "kind"}, hold_jobs=True)
     assert await can_start(world) == []
+
+
+@pytest.mark.parametrize("kind", ["edit_args", "set_kind"])
+async def test_unrelated_rule_does_not_reorder_the_jobs_of_an_edit(conn, world, runner, kind):
+    await rules.create(world, "hold", kind="unrelated")
+    ordered = await add_jobs(conn, 2, ordering_key="account")
+    ordered += await add_jobs(conn, 1, kind="reset", ordering_key="account")
+    operation = await submit(conn, kind, WORK, HOLDING[kind])
+    await rules.sweep_again(world)
+    await run_to_end(runner)
+    await rules.serve(world)
+    assert (await now(conn, operation))["processed"] == 2
+    assert await can_start(world) == ordered
 
 
 @pytest.mark.parametrize("options", [{"hold_jobs": False}, {"max_jobs": 2}])

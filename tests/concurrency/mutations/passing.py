@@ -88,7 +88,7 @@ MUTATIONS = (
     ),
     Mutation(
         "the sweep ignores the holds of fast operations",
-        (Rewrite("rules/sweep", ", p_ignored => fast_holds", ""),),
+        (Rewrite("rules/sweep", ", p_ignored => ignored_holds", ""),),
         floods.test_sweep_leaves_a_flood_to_its_operation,
     ),
     Mutation(

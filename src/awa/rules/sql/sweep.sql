@@ -135,7 +135,7 @@ DECLARE
     -- The hold of an operation needs no sweep: the operation itself goes through the backlog.
     in_force constant uuid[] := ARRAY(SELECT rule.id FROM awa.active_rules rule
                                        WHERE rule.guards_up_to IS NULL);
-    fast_holds uuid[];
+    ignored_holds uuid[];
     sweep awa.rule_sweep;
     lane int;
     step record;
@@ -158,7 +158,12 @@ BEGIN
         sweep.positions := '{}'; sweep.rules := in_force;
         sweep.began_at := now_; sweep.ended_at := NULL;
     END IF;
-    fast_holds := awa.holds_at_full_speed(NULL);
+    -- A parked job loses its place. Nobody has asked for a default hold, so only claims apply it.
+    ignored_holds := awa.holds_at_full_speed(NULL) || ARRAY(
+        SELECT rule.id FROM awa.active_rules rule
+         WHERE rule.guards_up_to IS NOT NULL
+           AND (SELECT operation.hold_is_default FROM awa.batch_operations operation
+                 WHERE operation.id = rule.id));
     FOR lane IN SELECT * FROM awa.used_lanes(ARRAY(
                     SELECT queue_lane.lane_id FROM awa.lanes queue_lane
                      WHERE EXISTS (SELECT FROM awa.enforced_rules rule
@@ -167,7 +172,7 @@ BEGIN
                                            OR queue_lane.queue = ANY (rule.queues)))))
                  ORDER BY random() LOOP
         step := awa.sweep_lane(lane, coalesce((sweep.positions ->> lane::text)::bigint, 0),
-                               p_limit - walked, p_ignored => fast_holds);
+                               p_limit - walked, p_ignored => ignored_holds);
         sweep.positions := sweep.positions || jsonb_build_object(lane, step.next_seq);
         walked := walked + step.walked;
         EXIT WHEN walked >= p_limit;
