@@ -77,8 +77,11 @@ LANGUAGE plpgsql VOLATILE AS $$
 #variable_conflict use_column
 DECLARE
     outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);
-    merges_labels constant boolean := (SELECT o.filter @> '{"ties": ["labelled"]}'
-                                         FROM awa.batch_operations o WHERE o.id = p_operation);
+    -- Release 1.2 has no `is:labelled`, so a dedupe that it submits and runs ignores the labels.
+    merges_labels constant boolean := (
+        SELECT o.filter @> '{"ties": ["labelled"]}'
+               OR o.hold_is_default IS NULL AND awa.is_older_leader(59)
+          FROM awa.batch_operations o WHERE o.id = p_operation);
     items record;
     unlocked bigint[];
 BEGIN
