@@ -48,9 +48,10 @@ async def _serve(
             requests.close()
             writer.close()
 
-    async with await asyncio.start_unix_server(relay, own):
-        opened.set()
-        await asyncio.to_thread(ended.wait)
+    proxy = await asyncio.start_unix_server(relay, own)
+    opened.set()
+    await asyncio.to_thread(ended.wait)
+    proxy.close()  # `asyncio.run` then cancels the relays, which never end by themselves
 
 
 async def _delay(source: asyncio.StreamReader, target: asyncio.StreamWriter, by_s: float) -> None:
