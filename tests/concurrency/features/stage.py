@@ -15,6 +15,8 @@ from tests.concurrency.features.scene import QUEUES, Application
 from tests.fixtures.engine import World
 
 STEPS = 20
+# The runner doesn't renew its lease, which a long run would outlast.
+EXTEND_LEASE = "UPDATE awa.leases SET expires_at = now() + interval '10 min'"
 # Deleting rows is faster than truncating tables, and keeps the sessions' query plans.
 EMPTY_TABLES = """
     SELECT array_agg(t.name) FROM (
@@ -41,6 +43,7 @@ class Stage:
     async def play(self, seed: int, tasks: list[str] | None = None, kind=Episode) -> None:
         """Play an episode, by default with random tasks. If it fails, the error tells its story."""
         await self.world.conn.execute(self.reset)
+        await self.world.conn.execute(EXTEND_LEASE)
         episode = kind(self, Random(seed), tasks)
         try:
             await episode.play(STEPS)

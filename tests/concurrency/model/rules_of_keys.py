@@ -17,6 +17,8 @@ from tests.fixtures.engine import new_job
 recipes = st.builds(
     Unique, st.sampled_from(["u1"] * 4 + ["u2"]), st.booleans(), st.sampled_from(MASKS)
 )
+NEARLY_OVERDUE = """SELECT awa.is_overdue(run_at - interval '2 s', created_at - interval '2 s')
+                      FROM awa.jobs WHERE id = %s"""
 HOLDERS = "SELECT coalesce(array_agg(job_id ORDER BY job_id), '{}') FROM awa.unique_keys"
 
 
@@ -67,6 +69,9 @@ class UniqueKeyRules(OperatorRules):
         new = await self._new(like, recipe, policy)
         key = recipe.key(like.queue)
         holder = self.keys.holder(key, producer)
+        is_keeping = policy == "ignore" and self._can_keep(producer, holder)
+        if is_keeping and any(await self.operator.fetch(NEARLY_OVERDUE, holder)):
+            return  # the clock decides whether the call keeps it
         is_replacing = holder is not None and policy == "replace"
         metadata = (await self.operator.job(holder))["metadata"] if is_replacing else {}
         if holder is not None and not self._accepts(holder, policy, metadata):
@@ -87,6 +92,14 @@ class UniqueKeyRules(OperatorRules):
             )
             if policy == "replace":
                 self._replaced(holder, like)
+            elif is_keeping:
+                producer.holds.add(holder)
+
+    def _can_keep(self, producer: Session, holder: int | None) -> bool:
+        """Return whether an ignored call would keep the holder waiting until its commit."""
+        job = self.model.jobs.get(holder)
+        is_free = holder not in self.held_by_others(producer)
+        return producer.is_open and is_free and job is not None and job.state in WAITING
 
     async def _new(self, like: Job, recipe: Unique, policy: str) -> NewJob:
         opts = {
