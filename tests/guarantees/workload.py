@@ -124,7 +124,8 @@ class Workload:
         operator.create_rule("limit", quota, {"queue": "weighed"})
         operator.pause_queue("unwanted")
         # A colleague's retry, which reaches the jobs only after they have been cancelled.
-        self._retry_id = operator.submit_batch_operation("retry", {}, {"queue": "unwanted"})["id"]
+        cancelled = {"queue": "unwanted", "state": "cancelled"}
+        self._retry_id = operator.submit_batch_operation("retry", {}, cancelled)["id"]
         operator.pause_batch_operation(self._retry_id)
         self._hold_flood()
         limits = QUICK_RESCUE | (HEAVY_LOAD if is_heavy else {})
