@@ -39,6 +39,7 @@ _RANGE = re.compile(r"(?:from (?P<first>.+?))? ?(?:until (?P<end>.+))?")
 
 def missing_line(shown: str, printed: str) -> str | None:
     """Return the first line of `shown` that wasn't printed, or None if all were."""
+    printed = printed.replace("\N{BYTE ORDER MARK}", "")  # a terminal does not show it
     rest = f" {' '.join(_masked(printed).split())} "
     for line in filter(str.strip, _masked(shown).splitlines()):
         parts = (re.escape(" ".join(part.split())) for part in line.split(LEFT_OUT))
