@@ -34,7 +34,7 @@ async def send_receipt(order_id: int) -> None:
         json={"to": order.email, "subject": f"Your order {order.id}"},
         headers={"Idempotency-Key": f"receipt-{order.id}"},  # a job can run twice
     )
-    if response.status_code == httpx.codes.TOO_MANY_REQUESTS:
+    if response.status_code == 429:  # too many requests
         raise awa.Snooze(30)  # waits without using up an attempt
     response.raise_for_status()  # any other exception is retried
     log.info("sent the receipt for order %s", order.id)
