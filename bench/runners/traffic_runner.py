@@ -164,6 +164,8 @@ async def fill(request: protocol.Request) -> dict[str, Any]:
 async def run_worker(request: protocol.Request) -> dict[str, Any]:
     """Run one worker until standard input is closed."""
     worker = asyncio.ensure_future((await SYSTEMS[request.library](request)).work())
+    if request.library == "awa":  # only its call returns once the worker has started
+        await worker
     protocol.emit("ready")
     await protocol.until_input_ends()
     if worker.done():
