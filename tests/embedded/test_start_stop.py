@@ -1,16 +1,21 @@
 """Start, configure, connect to and stop an embedded server."""
 
 import re
+import signal
+import socket
 import stat
 from pathlib import Path
 
+import psutil
 import psycopg
 import pytest
 
 from awa.core.errors import AwaError
 from awa.embedded.pidfile import is_alive
 from awa.embedded.postgres import start_server
+from awa.embedded.temporary import STOP_TIMEOUT_S
 from tests.embedded.helpers import QUICK, ask, run
+from tests.fixtures.waiting import until
 
 
 def test_server_runs_during_the_block(data_dir: Path) -> None:
@@ -81,6 +86,27 @@ def test_fast_stop_does_not_wait_for_open_connections(data_dir: Path) -> None:
         server.stop()
         with pytest.raises(psycopg.OperationalError):
             conn.execute("SELECT 1")
+
+
+@pytest.mark.long
+def test_silent_client_that_connects_during_a_stop_does_not_prevent_it(data_dir, pg_binaries):
+    with (
+        start_server(data_dir, settings=QUICK, binaries=pg_binaries) as server,
+        psycopg.connect(server.url()) as conn,
+        socket.socket(socket.AF_UNIX) as silent,
+    ):
+        postmaster, backend = psutil.Process(server.pid), psutil.Process(conn.info.backend_pid)
+        # The server accepts connections until its last backend has ended.
+        backend.suspend()
+        until(lambda: backend.status() == psutil.STATUS_STOPPED)
+        postmaster.send_signal(signal.SIGQUIT)
+        until(lambda: postmaster.children() == [backend])
+        silent.connect(f"{conn.info.host}/.s.PGSQL.{conn.info.port}")
+        until(lambda: set(postmaster.children()) - {backend})
+        backend.kill()
+
+        server.halt("immediate", STOP_TIMEOUT_S)
+        assert server.pid is None
 
 
 def test_url_is_the_same_after_a_restart(data_dir: Path) -> None:

@@ -17,6 +17,9 @@ DEFAULTS: Mapping[str, str] = {
     "log_line_prefix": "%m [%p] ",
     "log_startup_progress_interval": "1s",  # startup keeps waiting while recovery logs progress
     "unix_socket_permissions": "0700",
+    # Before PostgreSQL 18, a stop waits this long for a client that connects meanwhile and sends
+    # nothing, as on a blocked event loop. It must be shorter than the time limits of a stop.
+    "authentication_timeout": "10s",
 }
 MANAGED = frozenset(
     {
