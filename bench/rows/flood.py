@@ -41,38 +41,40 @@ ARRIVAL_INTERVAL_S = 0.2
 TIMEOUT_S = 300
 OBAN_FLOOD = replace(OBAN, runner="oban_flood_runner")
 LIKE_NO_HOLD = (at_most(1.1, of="without a hold"),)
-HELD_DURATION = "duration of the held cancellation"
+HELD_DURATION = "duration of the cancellation"
+CANCEL = "cancel the newsletter"
+MOVE = "move the newsletter"
 RELIEF = "time until a reset starts"
 STARTED = "selected jobs that still start"
 
 LINES = (
-    Line("flood-cancel", "flood", f"cancel the newsletter: {RELIEF}", of="Oban"),
-    Line("flood-cancel-started", "flood", f"cancel the newsletter: {STARTED}", of="Oban"),
-    Line(
-        "flood-cancel-held",
-        "flood",
-        f"cancel with a hold: {RELIEF}",
-        (at_most(0.5, of="Oban"),),
-        repeats_reference=True,
-    ),
-    Line(
-        "flood-cancel-held-started",
-        "flood",
-        f"cancel with a hold: {STARTED}",
-        of="Oban",
-        repeats_reference=True,
-    ),
-    Line("flood-cancel-held-cpu", "flood", "cancel with a hold: database CPU", LIKE_NO_HOLD),
+    Line("flood-cancel-held", "flood", f"{CANCEL}: {RELIEF}", (at_most(0.5, of="Oban"),)),
+    Line("flood-cancel-held-started", "flood", f"{CANCEL}: {STARTED}", of="Oban"),
+    Line("flood-cancel-held-cpu", "flood", f"{CANCEL}: database CPU", LIKE_NO_HOLD),
     Line(
         "flood-arrivals",
         "flood",
-        "cancel with a hold: median wait of the resets that arrive meanwhile",
+        f"{CANCEL}: median wait of the resets that arrive meanwhile",
         (at_most(0.05, of=HELD_DURATION),),
     ),
-    Line("flood-move-held", "flood", f"move with a hold: {RELIEF}", LIKE_NO_HOLD),
-    Line("flood-move-held-started", "flood", f"move with a hold: {STARTED}", of="without a hold"),
-    Line("flood-move-held-cpu", "flood", "move with a hold: database CPU", LIKE_NO_HOLD),
-    Line("flood-move-held-wal", "flood", "move with a hold: WAL", LIKE_NO_HOLD),
+    Line(
+        "flood-cancel",
+        "flood",
+        f"cancel without a hold: {RELIEF}",
+        of="Oban",
+        repeats_reference=True,
+    ),
+    Line(
+        "flood-cancel-started",
+        "flood",
+        f"cancel without a hold: {STARTED}",
+        of="Oban",
+        repeats_reference=True,
+    ),
+    Line("flood-move-held", "flood", f"{MOVE}: {RELIEF}", LIKE_NO_HOLD),
+    Line("flood-move-held-started", "flood", f"{MOVE}: {STARTED}", of="without a hold"),
+    Line("flood-move-held-cpu", "flood", f"{MOVE}: database CPU", LIKE_NO_HOLD),
+    Line("flood-move-held-wal", "flood", f"{MOVE}: WAL", LIKE_NO_HOLD),
     Line("flood-rule", "flood", f"hold with a rule: {RELIEF}", (at_most(0.35, of=HELD_DURATION),)),
     Line("flood-rule-started", "flood", f"hold with a rule: {STARTED}"),
     Line(
@@ -113,10 +115,10 @@ def measure(testbed: Testbed) -> dict[str, Figure]:
     steps = {
         "Oban": partial(_oban_cancel, testbed),
         "cancel": partial(awa_with, partial(_cancel, hold_jobs=False)),
-        "held cancel": partial(awa_with, partial(_cancel, hold_jobs=True)),
+        "held cancel": partial(awa_with, _cancel),
         "arrivals": partial(awa_with, _cancel_with_arrivals),
         "move": partial(awa_with, partial(_move, hold_jobs=False)),
-        "held move": partial(awa_with, partial(_move, hold_jobs=True)),
+        "held move": partial(awa_with, _move),
         "rule": partial(awa_with, _hold_by_rule),
         "fair": partial(awa_with, _share_by_rule),
         "few": partial(awa_with, lambda flood: _cancel_last(flood) | _raise_resets(flood)),
@@ -166,28 +168,28 @@ def _figures(rounds: dict[str, list[Values]]) -> dict[str, Figure]:
     }
 
 
-def _cancel(flood: Flood, *, hold_jobs: bool) -> Values:
+def _cancel(flood: Flood, **options: bool) -> Values:
     preview = flood.client.bulk.cancel({"kind": NEWSLETTER}, preview=True)
-    return _confirm(flood, preview, hold_jobs=hold_jobs)
+    return _confirm(flood, preview, **options)
 
 
-def _move(flood: Flood, *, hold_jobs: bool) -> Values:
+def _move(flood: Flood, **options: bool) -> Values:
     preview = flood.client.bulk.move_queue({"kind": NEWSLETTER}, queue="slow", preview=True)
-    return _confirm(flood, preview, hold_jobs=hold_jobs)
+    return _confirm(flood, preview, **options)
 
 
 def _raise_resets(flood: Flood) -> Values:
     preview = flood.client.bulk.set_priority({"kind": RESET}, priority=1, preview=True)
-    return _confirm(flood, preview, hold_jobs=False)
+    return _confirm(flood, preview)
 
 
-def _confirm(flood: Flood, preview: awa.BulkPreview, *, hold_jobs: bool) -> Values:
+def _confirm(flood: Flood, preview: awa.BulkPreview, **options: bool) -> Values:
     """Submit a preview, and measure until the operation has ended and a reset has started."""
     testbed = flood.testbed
     wal_bytes = testbed.value(flood.url, "wal_bytes")
     cpu_s = testbed.current_server_cpu_s()
     confirmed_at = time.monotonic()
-    submitted = flood.client.bulk.submit(preview, hold_jobs=hold_jobs)
+    submitted = flood.client.bulk.submit(preview, **options)
     _wait_for_completion(flood, submitted["id"])
     duration_s = time.monotonic() - confirmed_at
     return effect(flood.records, confirmed_at) | {
@@ -204,9 +206,9 @@ def _wait_for_completion(flood: Flood, operation_id: UUID) -> None:
 
 
 def _cancel_with_arrivals(flood: Flood) -> Values:
-    """Enqueue further resets until a held cancellation has ended, and measure their waits."""
+    """Enqueue further resets until a cancellation has ended, and measure their waits."""
     preview = flood.client.bulk.cancel({"kind": NEWSLETTER}, preview=True)
-    operation_id = flood.client.bulk.submit(preview, hold_jobs=True)["id"]
+    operation_id = flood.client.bulk.submit(preview)["id"]
     arrivals = []
     for _ in range(round(TIMEOUT_S / ARRIVAL_INTERVAL_S)):
         arrivals.append(time.monotonic())
