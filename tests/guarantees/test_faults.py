@@ -33,6 +33,8 @@ ASYNCHRONOUS = {
     "claims": SKIP_THE_WAIT.format("lane_claims") + NO_CONFIRMATION,
     "chunks": SKIP_THE_WAIT.format("batch_operations"),
 }
+# An asynchronous commit does harm only if it happens while the WAL stalls, which a run can miss.
+MUTATION_RUNS = 3
 
 
 def close_celery():
@@ -44,11 +46,11 @@ def close_celery():
 def violations_after(pg_binaries, tmp_path, monkeypatch):
     """Run the workload with a fault, and return the checker's findings."""
     monkeypatch.setenv("GUARANTEES_FOLDER", str(tmp_path))
-    (tmp_path / "log").touch()
     app.app.set_current()
 
     def run(name, setup="direct", mutation=None):
         fault = FAULTS[name]
+        (tmp_path / "log").write_text("")
         with ExitStack() as stack:
             servers = stack.enter_context(cluster(pg_binaries, fault.replication))
             relay = stack.enter_context(relay_to(servers.url))
@@ -100,7 +102,8 @@ def test_guarantees_hold_as_documented(violations_after, fault, setup):
     [("claims", "A single attempt"), ("chunks", "What an operation has reported")],
 )
 def test_checker_notices_asynchronous_commits(violations_after, fault, commits, guarantee):
-    assert guarantee in violations_after(fault, mutation=ASYNCHRONOUS[commits])
+    runs = (violations_after(fault, mutation=ASYNCHRONOUS[commits]) for _ in range(MUTATION_RUNS))
+    assert any(guarantee in violations for violations in runs)
 
 
 @pytest.mark.long
