@@ -210,7 +210,7 @@ def _hung_cause(status: WorkerStatus, policy: Policy) -> Cause | None:
     if is_urgent or is_pool_hung or hung_calls >= too_many:
         words = abandoned_words(status)
         return Cause("abandoned_threads", words, is_hung=True, is_urgent=is_urgent)
-    if status.key_kept_s >= old_s:
+    if status.key_kept_s and status.key_kept_s >= old_s:
         words = "has a thread that an ended attempt has left running with its concurrency key"
         return Cause("abandoned_threads", words, is_hung=True, is_urgent=False)
     return None
