@@ -36,7 +36,7 @@ async def test_restore_without_rows_is_named(team, kept):
     ):
         with pytest.raises(awa.DatabaseError, match="restore without Awa's rows") as refused:
             await call(function, team, role)
-        assert "DROP SCHEMA awa CASCADE" in refused.value.hint
+        assert "docs/reference/removal.md" in refused.value.hint
 
 
 @pytest.mark.parametrize("is_forced", [False, True])

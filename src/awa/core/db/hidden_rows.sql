@@ -63,6 +63,8 @@ BEGIN
             MESSAGE = 'Awa''s table ' || t::text
                       || ' is empty, as after a restore without Awa''s rows',
             HINT = 'restore the schema awa with all its rows. To start with an empty queue instead, '
-                   'run DROP SCHEMA awa CASCADE, which deletes any jobs, and then: awa migrate';
+                   'remove the schema as docs/reference/removal.md shows, which deletes any jobs. '
+                   'A plain DROP SCHEMA with CASCADE would also drop your own views and columns '
+                   'that depend on Awa. Then run: awa migrate';
     END LOOP;
 END $$
