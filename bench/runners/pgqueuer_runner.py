@@ -18,9 +18,7 @@ from pgqueuer.models import Job
 ENTRYPOINT = "noop"
 POOL_SIZE = 8
 DEQUEUE_BATCH = 2_000
-"""Jobs per second on a quiet machine for batches of 100: 8,800, 500: 16,500, 1,000: 22,000, 2,000:
-23,500, 4,000: 21,000.
-"""
+"""The fastest of 500, 1,000, 2,000 and 4,000. Try them again with each new version of PgQueuer."""
 
 
 async def install(request: protocol.Request) -> dict[str, Any]:
