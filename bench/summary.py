@@ -19,9 +19,7 @@ README_ROWS = {
         "traffic-cpu-day-procrastinate",
         "traffic-cpu-day-pgqueuer",
     ),
-    "p99 time until a job starts at 300 jobs/s, 2 workers with 50 slots": (
-        "traffic-p99-2-pgqueuer",
-    ),
+    "p99 time until a job starts at 30 jobs/s, 4 workers": ("traffic-p99-4-pgqueuer",),
     "Cancel 100,000 jobs (Awa also records an undo)": ("cancel",),
     "Time until a job behind 100,000 cancelled jobs starts": ("flood-cancel-held",),
 }

@@ -149,14 +149,14 @@ def test_readme_has_a_bold_figure_only_if_the_ranges_are_apart(
 
 
 def test_readme_has_no_bold_figure_if_only_the_last_of_three_is_apart(save, root):
-    run = save("a", 50, ["traffic", "busy-traffic"])
+    run = save("a", 50, ["traffic", "workers"])
     document = json.loads(run.read_text())
     (line,) = (one for one in document["lines"] if one["line"] == "traffic-cpu-day-pgqueuer")
     line["figure"]["reference_samples"] = [60, 100, 100]
     run.write_text(json.dumps(document))
     publish([run], root)
     assert "a day of history | 50 units |" in (root / README).read_text()
-    assert "with 50 slots | **50 units** |" in (root / README).read_text()
+    assert "4 workers | **50 units** |" in (root / README).read_text()
 
 
 def test_pages_agree_with_the_stored_figures():
