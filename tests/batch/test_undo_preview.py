@@ -4,10 +4,12 @@ from typing import Any
 
 import pytest
 
+from awa.batch.counting import sample
 from awa.batch.previewing.preview import preview
 from awa.batch.running.runner import Runner
 from awa.batch.undoing import undo as batch
 from awa.batch.undoing.undo import preview_undo, undo
+from awa.core.db.pool import connect
 from awa.core.engine import change as engine
 from awa.core.errors import Conflict, NotFound, ValidationError
 from tests.batch.kit import (
@@ -77,6 +79,26 @@ async def test_preview_of_an_undo_counts_the_jobs_that_the_undo_restores(
     done = await check_sums(conn, begun["id"])
     assert done["totals"]["processed"] == {"changed": seen["total_matched"]}
     assert done["totals"]["skipped"] == seen["ineligible"]
+
+
+@pytest.mark.usefixtures("way")
+async def test_job_that_starts_during_the_preview_of_an_undo_is_counted_once(
+    conn, runner, database_url, monkeypatch
+):
+    await add_jobs(conn, 5)
+    moved = await operate(conn, runner, "move_queue", TO, {"kind": "work"})
+    read_sample = sample.read
+    async with await connect(database_url) as other:
+        worker = await World.on(other)
+        await worker.claim(queue="esc", limit=1)
+
+        async def claim_and_read_sample(*args, **options):
+            assert len(await worker.claim(queue="esc", limit=2)) == 2
+            return await read_sample(*args, **options)
+
+        monkeypatch.setattr(sample, "read", claim_and_read_sample)
+        seen = await preview_undo(conn, moved["id"])
+    assert (seen["total_matched"], seen["ineligible"]) == (4, {"claimed": 1})
 
 
 @pytest.mark.usefixtures("way")

@@ -42,7 +42,7 @@ async def count(
     subject: PlanSubject,
     change: Change,
     jobs: Candidates,
-    ineligible: Callable[[Counts], Awaitable[Counts | None]],
+    ineligible: Callable[[groups.Groups], Awaitable[Counts | None]],
     *,
     plan_limits: PlanLimits | None,
     max_ms: int,
@@ -50,7 +50,7 @@ async def count(
 ) -> Tally:
     """Count these jobs, and sign the counts as a plan token.
 
-    `ineligible` receives the reasons that the count has found already, and returns all of them.
+    `ineligible` receives the counted groups, and returns the other jobs by reason.
     """
     async with jobs.reading(conn, max_ms, "nothing was changed"):
         totals = await _totals(conn, change, jobs)
@@ -68,7 +68,7 @@ async def count(
         to_sample = jobs if change.spec.changes_args else unskipped
         first_jobs = await sample.read(conn, change, to_sample, has_skips=totals.count.skipped > 0)
         duration = await estimate(conn, subject.op_kind, totals.count.changing)
-        reasons = await ineligible(totals.grouped.ineligible)
+        reasons = await ineligible(totals.grouped)
         again = 0 if change.is_rule else await reselected.count(conn, change.spec, subject.filter)
 
     summary: Preview = {

@@ -23,6 +23,8 @@ class Groups:
     matched: list[Row]
     ineligible: Counts
     """For an undo, the jobs that it can't restore, by reason."""
+    gone_ids: list[int]
+    """For an undo, the jobs that no longer wait. A long list is incomplete."""
 
     def by(self, column: str) -> Counts:
         """Count the matched jobs by the values of a column, the most frequent first."""
@@ -66,13 +68,18 @@ async def read(conn: Connection, change: Change, jobs: Candidates, *, hints: boo
         "skip_reason": sql.SQL(change.skip_reason),
         "why_not": jobs.why_not or sql.SQL("NULL::text"),
         "ended_at": jobs.ended_at,
+        "gone_ids": jobs.gone_ids,
     }
     rows = await jobs.read(conn, "counting/groups", fragments)
     ineligible: Counter[str] = Counter()
     for row in rows:
         if row["why_not"]:
             ineligible[row["why_not"]] += row["jobs"]
-    return Groups([row for row in rows if not row["why_not"]], dict(ineligible.most_common()))
+    return Groups(
+        matched=[row for row in rows if not row["why_not"]],
+        ineligible=dict(ineligible.most_common()),
+        gone_ids=[job_id for row in rows for job_id in row["gone_ids"] or ()],
+    )
 
 
 async def without_skipped(

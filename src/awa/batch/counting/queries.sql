@@ -28,11 +28,12 @@ OFFSET %(max_rows)s LIMIT 1
 -- name: groups
 -- Counts the jobs in groups that are alike before and after the change, with the range of their
 -- times. `new_timing` is null if they won't run. {hints} has a bit for each group of cases.
+-- {gone_ids} lists the first jobs of an undo that no longer wait.
 -- index: the indexes of {jobs}
 -- bound: the backlog
 -- params: the parameters of the filter and of the kind
 SELECT g.queue, g.kind, g.state, g.priority, g.hints, g.why_not, g.stays, g.new_queue, g.jobs,
-       g.last_id, nullif(g.since, '-infinity') AS since,
+       g.last_id, g.gone_ids, nullif(g.since, '-infinity') AS since,
        CASE WHEN g.state IN ('completed', 'failed', 'cancelled') THEN 'ended'
             WHEN g.state = 'running' THEN 'running'
             WHEN g.state = 'waiting_external' OR g.is_later AND g.awaits THEN 'waiting'
@@ -51,7 +52,7 @@ SELECT g.queue, g.kind, g.state, g.priority, g.hints, g.why_not, g.stays, g.new_
                n.spread_s > 0 OR (t.is_later OR n.run_at <> j.run_at) AND n.run_at > now()
                    AS will_be_later,
                t.is_later AND j.metadata ? '_awa_awaits' AS awaits,
-               count(*) AS jobs, max(j.id) AS last_id,
+               count(*) AS jobs, max(j.id) AS last_id, {gone_ids} AS gone_ids,
                max({since}) AS since, min(j.at) AS first_at, max(j.at) AS last_at,
                min(n.run_at) AS new_first_at, max(n.run_at) AS new_last_at
           FROM (SELECT j.*, coalesce({ended_at}, j.run_at) AS at

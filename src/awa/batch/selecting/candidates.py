@@ -50,6 +50,8 @@ class Candidates:
     ended_at: sql.Composable = field(default_factory=lambda: sql.SQL("j.finalized_at"))
     why_not: sql.Composable | None = None
     """The reason for which `where` rejects a job, if a preview counts those jobs too."""
+    gone_ids: sql.Composable = field(default_factory=lambda: sql.SQL("NULL::bigint[]"))
+    """An aggregate that lists the jobs whose reason a preview looks up after it has counted."""
     before_comparison: Candidates | None = None
     """The matching jobs, if these are chosen among them by a comparison."""
     among: str | None = None

@@ -26,6 +26,7 @@ from awa.batch.advice.approvals import with_approval
 from awa.batch.advice.part import Part
 from awa.batch.consequences.change import Change
 from awa.batch.counting.count import count
+from awa.batch.counting.groups import Groups
 from awa.batch.kinds.base import UNDO, get
 from awa.batch.kinds.calls import SAMPLE, Comparison
 from awa.batch.kinds.set_kind import SetKind
@@ -165,6 +166,7 @@ class UndoTarget:
             jobs=kind.undo_source.by_walk if is_large else kind.undo_source.by_id,
             where=sql.SQL("j.why IS NULL"),
             why_not=sql.SQL("j.why"),
+            gone_ids=run.statement("undoing/gone_ids").format(limit=sql.Literal(GONE_MAX_JOBS)),
             ended_at=run.statement("undoing/ended_at"),
             unchanged=sql.SQL("false"),
             params={
@@ -355,7 +357,7 @@ async def _preview_part(
         target.subject,
         Change(spec),
         jobs,
-        partial(_ineligible, conn, jobs),
+        partial(_ineligible, conn),
         plan_limits=plan_limits,
         max_ms=max_ms,
     )
@@ -439,16 +441,16 @@ async def undos_of(conn: Connection, operation_id: UUID) -> list[UndoSummary]:
     return cast("list[UndoSummary]", await run.rows(conn, "undoing/undos", {"id": operation_id}))
 
 
-async def _ineligible(conn: Connection, candidates: Candidates, counts: Counts) -> Counts:
+async def _ineligible(conn: Connection, counted: Groups) -> Counts:
     """Add what has become of the jobs that no longer wait, if that can be found out quickly."""
     reasons = {
-        "moved" if reason == "moved_away" else reason: jobs for reason, jobs in counts.items()
+        "moved" if reason == "moved_away" else reason: jobs
+        for reason, jobs in counted.ineligible.items()
     }
     if not 0 < reasons.get(_NOT_WAITING, 0) <= GONE_MAX_JOBS:
         return reasons
-    rows = await rows_if_quick(
-        conn, lambda: candidates.read(conn, "undoing/undo_gone", looked_max=GONE_MAX_JOBS)
-    )
+    explain = partial(run.rows, conn, "undoing/undo_gone", {"ids": counted.gone_ids})
+    rows = await rows_if_quick(conn, explain)
     if rows is None:
         return reasons
     del reasons[_NOT_WAITING]

@@ -25,16 +25,19 @@ CASE WHEN j.state IN ('failed', 'cancelled')
      THEN (SELECT f.finalized_at FROM awa.finished_jobs f WHERE f.job_id = j.id) END
 
 
+-- name: gone_ids
+-- Lists the first jobs `j` that no longer wait. A later search would also find the jobs that have
+-- started since, although they were counted as waiting.
+(array_agg(j.id) FILTER (WHERE j.why = 'not_waiting'))[:{limit}]
+
+
 -- name: undo_gone
 -- Returns why changed jobs no longer wait: running, ended or deleted.
--- index: the indexes of {jobs} and of awa.explain_not_waiting
--- bound: looked_max jobs; the caller sets a short statement timeout
--- params: looked_max, and the parameters of {jobs}
+-- index: the indexes of awa.explain_not_waiting
+-- bound: the given jobs; the caller sets a short statement timeout
+-- params: ids
 SELECT e.reason, count(*) AS jobs
-  FROM (SELECT ARRAY(SELECT j.id FROM {jobs} j WHERE j.why = 'not_waiting'
-                      LIMIT %(looked_max)s) AS ids) k
- CROSS JOIN LATERAL awa.explain_not_waiting(k.ids) e
- WHERE cardinality(k.ids) > 0
+  FROM awa.explain_not_waiting(%(ids)s::bigint[]) e
  GROUP BY e.reason
 
 
