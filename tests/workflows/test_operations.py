@@ -5,7 +5,7 @@ import pytest
 import awa
 from awa.batch.controlling import control
 from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import preview_undo
+from awa.batch.undoing.undo import preview_undo, undo
 from awa.core.settings import Settings
 from awa.jobs.change import reschedule_job
 from awa.jobs.edit import edit_job_args
@@ -162,6 +162,31 @@ async def test_child_that_was_cancelled_in_bulk_counts_as_waiting_for_ten_minute
     await drain(shop.client, now=later(minutes=9))
     assert (await shop.state(job), shop.ran) == ("scheduled", [])
     assert await shop.result(job, now=later(minutes=11)) == "refunded"
+
+
+async def test_preview_of_undoing_a_retry_says_that_failed_children_do_not_wait(shop):
+    job, child = await shop.failed()
+    operation = await shop.operate("retry", {"ids": [job, child]})
+    await shop.lead()
+    said = " ".join((await preview_undo(shop.conn, operation["id"], {"ids": [child]}))["warnings"])
+    assert "A child that goes back to failed fails its step at once." in said
+    assert "cancelled child" not in said
+    await undo(shop.conn, operation["id"], {"ids": [child]})
+    await run_to_end(shop.runner)
+    await shop.lead()
+    await drain(shop.client)
+    assert await shop.state(job) == "failed"
+
+
+async def test_preview_of_a_retry_names_only_the_failed_workflows_that_it_leaves_out(shop):
+    selected, _ = await shop.failed()
+    children = await shop.ids("charge")
+    assert "stays failed" not in await shop.warnings("retry", {"ids": [selected, *children]})
+    left_out, _ = await shop.failed()
+    children = await shop.ids("charge")
+    said = await shop.warnings("retry", {"ids": [selected, *children]})
+    assert "This includes 1 job whose workflow has failed, and stays failed" in said
+    assert f"For these workflows: awa bulk retry 'id:{left_out} state:failed'" in said
 
 
 async def test_undo_in_time_hides_the_cancellation_and_a_late_one_is_skipped(shop):

@@ -21,7 +21,7 @@ class Case:
     """A warning about some jobs with a tie or, with `skips`, the reason for skipping them.
 
     Conditions read the job `j`, its values `n` after the change, and for a duplicate the job `k`
-    that is kept in its place.
+    that is kept in its place. `detail` can also read the `ids` of all `selected` jobs.
     """
 
     text: str

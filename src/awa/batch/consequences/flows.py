@@ -82,7 +82,8 @@ _WORKFLOW_STAYS_FAILED: Final = Case(
     "Retrying a workflow also retries its children. {detail}",
     "$tie AND j.state IN ('failed', 'cancelled') AND awa.closed_step_of(j.id) IS NULL",
     detail="(SELECT w.id::text FROM awa.failed_workflow_of(j.id) w"
-    " WHERE NOT EXISTS (SELECT FROM awa.copies_of(w.id)))",
+    " WHERE NOT EXISTS (SELECT FROM awa.copies_of(w.id))"
+    " AND NOT w.id <@ (SELECT ids FROM selected))",
     lists_details=True,
     detail_in_words=_retry_of_failed,
     hint=TIES["child"].sql,
@@ -208,13 +209,18 @@ FLOWS: Final[dict[str, Row]] = {
         STOPS: (
             Case(
                 _CHILDREN + "A cancelled child fails its step at once, or when its handler ends.",
-                "$tie AND awa.workflow_undo_s() = 0",
+                "$tie AND n.state = 'cancelled' AND awa.workflow_undo_s() = 0",
             ),
             Case(
                 _CHILDREN + "A cancelled child counts as waiting for {detail}, so that you can "
                 "undo this. After that, its step fails.",
+                "$tie AND n.state = 'cancelled'",
                 detail="(SELECT nullif(awa.workflow_undo_s(), 0)::text)",
                 detail_in_words=lambda seconds: exact_span(float(seconds)),
+            ),
+            Case(
+                _CHILDREN + "A child that goes back to failed fails its step at once.",
+                "$tie AND n.state = 'failed'",
             ),
         ),
         MERGES: (irreplaceable("children of workflows"),),

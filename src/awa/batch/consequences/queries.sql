@@ -1,9 +1,13 @@
 -- name: cases
 -- Counts the jobs to which each of some cases applies, and returns a detail for each case. It
--- leaves out the jobs with a {skip_reason}.
+-- leaves out the jobs with a {skip_reason}. `selected` is only computed if a case reads it.
 -- index: the indexes of {jobs}
 -- bound: the matching jobs; the conditions are evaluated for one in `step` of those with the hint
 -- params: step, and the parameters of the filter and of the kind
+WITH selected AS MATERIALIZED (
+    SELECT coalesce(range_agg(int8range(j.id, j.id + 1)), int8multirange()) AS ids
+      FROM {jobs} j WHERE {filter}
+)
 SELECT ARRAY[{counts}] AS jobs, ARRAY[{examples}] AS details, count(*) AS jobs_read
   FROM (SELECT {details}
           FROM (SELECT * FROM {jobs} j
