@@ -21,6 +21,8 @@ from tests.conventions.walk import ROOT
 from tests.fixtures.commands import Start
 
 SLOW_CLIENTS = 2_000
+# On a busy machine, the slow clients may notice only after the measurement that they were closed.
+CLOSED_MAX_S = 90
 VIEWERS = [f"viewer{n}" for n in range(10)]
 REQUESTS_PER_VIEWER = 10
 JOBS_PER_S = 2_000
@@ -46,7 +48,7 @@ def bearer(name: str) -> dict[str, str]:
     return {"Authorization": f"Bearer {name}-token-0123456789"}
 
 
-async def slow_client(port: int | None, number: int, seen: Counter[str]) -> None:
+async def slow_client(port: int | None, number: int, was_closed: asyncio.Future[None]) -> None:
     """Send a byte every few seconds, and connect again when the server has closed."""
     beginning = BEGINNINGS[number % len(BEGINNINGS)]
     await asyncio.sleep(number / 1_000)
@@ -61,7 +63,8 @@ async def slow_client(port: int | None, number: int, seen: Counter[str]) -> None
         finally:
             writer.close()
         beginning = BEGINNINGS[number % len(BEGINNINGS)]
-        seen["slow connections closed"] += 1
+        if not was_closed.done():
+            was_closed.set_result(None)
 
 
 async def greedy_viewer(url: str, name: str, seen: Counter[str]) -> None:
@@ -82,12 +85,15 @@ async def greedy_viewer(url: str, name: str, seen: Counter[str]) -> None:
 async def attack(url: str) -> None:
     """Attack until a line arrives on stdin. Runs in its own process, apart from the measurement."""
     seen: Counter[str] = Counter()
-    attacks = [slow_client(httpx.URL(url).port, n, seen) for n in range(SLOW_CLIENTS)]
+    closures = [asyncio.Future() for _ in range(SLOW_CLIENTS)]
+    attacks = [slow_client(httpx.URL(url).port, n, closed) for n, closed in enumerate(closures)]
     attacks += [greedy_viewer(url, name, seen) for name in VIEWERS]
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(one) for one in attacks]
         print("started", flush=True)
         await asyncio.to_thread(sys.stdin.readline)
+        closed, _ = await asyncio.wait(closures, timeout=CLOSED_MAX_S)
+        seen["slow clients closed"] = len(closed)
         for task in tasks:
             task.cancel()
     print(json.dumps(seen))
@@ -167,7 +173,7 @@ async def test_service_withstands_slow_clients_and_greedy_viewers(
     assert during.pop("jobs/s") > 0.9 * before["jobs/s"]
     assert max(during.values()) < 2
     assert seen["previews with status 429"]
-    assert seen["slow connections closed"] >= SLOW_CLIENTS
+    assert seen["slow clients closed"] == SLOW_CLIENTS
     assert len(logged) < 200_000
     assert "Traceback" not in logged
 
