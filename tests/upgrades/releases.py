@@ -32,13 +32,14 @@ RELEASES = (
     "57219c48f7a0b1e089c8082a69d9f1f268628138",  # 1.0.0
     "08b2a3b8c930ecebea583de03f0fefb6b163bffc",  # 1.1.0
     "509b420fb5695b6386949db77632fab2557a2544",  # 1.2.0
+    "92b1adcad43ec4dec7165a12faa60c89d22a70e3",  # 2.0.0
 )
 # The release whose programs must work beside this version.
 OLDER_COMMIT = RELEASES[-1]
 # The releases since 1.0.0.
 STABLE = RELEASES[15:]
 # The releases that began a format of the data.
-FORMATS = tuple(RELEASES[number] for number in (0, 1, 3, 5, 9, 10, 11, 12, 13, 14, 15, 16, 17))
+FORMATS = tuple(RELEASES[number] for number in (0, 1, 3, 5, *range(9, 19)))
 WITH_WORKFLOWS = RELEASES[3:]
 
 ADVICE = """
