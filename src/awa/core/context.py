@@ -14,6 +14,7 @@ from awa.core.errors import invalid_field, nearest
 
 KEY: Final = "_awa_context"  # in a job's metadata
 SCOPE_KEY: Final = "_awa_scope"  # in a job's metadata: the sorted names of its scope's keys
+UNSCOPED_KEY: Final = "_awa_unscoped"  # in a unique job's metadata: its key ignores the scope
 
 EnqueueHook: TypeAlias = Callable[[], Mapping[str, Any] | None]
 
@@ -40,10 +41,10 @@ def before_enqueue[H: EnqueueHook](
         hook: A synchronous function without parameters that returns a dict or None. It runs in the
             caller's thread. If it raises an exception, nothing is enqueued.
         scope: The keys of the context that say whose work a job is, such as `["tenant"]`. Unique
-            and debounced jobs merge only if these values are equal. Whatever a job enqueues
-            inherits them, unless a hook returns another value than None. `[]` says that there are
-            no such keys. If no hook declares a scope, a unique or debounced job with a context is
-            refused.
+            and debounced jobs merge only if these values are equal, and are refused if one is
+            missing or None, unless their task has `scope=[]`. Whatever a job enqueues inherits the
+            values, unless a hook returns another value than None. `[]` says that there are no such
+            keys. If no hook declares a scope, a unique or debounced job with a context is refused.
 
     Returns:
         The hook, so that this function works as a decorator, with or without parentheses.
@@ -116,11 +117,9 @@ def only_scope(metadata: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def require_scope(metadata: Mapping[str, Any]) -> None:
-    """Raise ValidationError if a unique job with this metadata could merge with another's work."""
-    context = _context_in(metadata)
-    given = [key for key, value in context.items() if value is not None]
-    keys = _joined(metadata.get(SCOPE_KEY))
-    if keys is None and given:
+    """Raise ValidationError if a unique job has a context, but no scope says whose work it is."""
+    given = _given_keys(metadata)
+    if given and _joined(metadata.get(SCOPE_KEY)) is None and UNSCOPED_KEY not in metadata:
         example = given[0] if len(given) == 1 else "tenant"
         raise invalid_field(
             "scope",
@@ -129,14 +128,35 @@ def require_scope(metadata: Mapping[str, Any]) -> None:
             hint=f'write @awa.before_enqueue(scope=["{example}"]) with the keys that identify the '
             "tenant, or @awa.before_enqueue(scope=[]) if none does",
         )
-    others = [key for key in given if key not in (keys or ())]
-    for key in keys or ():
-        if key not in context and (similar := nearest(key, others)):
-            raise invalid_field(
-                "scope",
-                f"the context has no key {key!r}, but it has {similar!r}",
-                hint=f'correct the scope, or return "{key}": None for a job that has no {key}',
-            )
+
+
+def require_scope_values(metadata: Mapping[str, Any]) -> None:
+    """Raise ValidationError if the unique key of a job depends on a value that its context lacks.
+
+    The call may have lost its tenant, or may name the same work as a tenant's call.
+    """
+    given = _given_keys(metadata)
+    keys = _joined(declared_scope(), metadata.get(SCOPE_KEY)) or []
+    missing = next((key for key in keys if key not in given), None)
+    if missing is None or UNSCOPED_KEY in metadata:
+        return
+    problem = f"unique and debounce keys are compared within one {missing!r}, but the context has"
+    others = [key for key in given if key not in keys]
+    if missing not in _context_in(metadata) and (similar := nearest(missing, others)):
+        problem += f" only {similar!r}"
+    else:
+        problem += " none"
+    raise invalid_field(
+        "scope",
+        problem,
+        hint=f"set {missing!r} for this call (a new thread needs contextvars.copy_context, and "
+        "`awa enqueue` needs --context), or write @client.task(scope=[]) for work that belongs to "
+        "nobody or that its arguments identify",
+    )
+
+
+def _given_keys(metadata: Mapping[str, Any]) -> list[str]:
+    return [key for key, value in _context_in(metadata).items() if value is not None]
 
 
 def current() -> Mapping[str, Any]:

@@ -52,7 +52,7 @@ async def declare(conn: Connection, app: str, schedules: Iterable[Schedule]) -> 
         now = await run.value(conn, "db/now")
         # Sorted, so that programs that start at the same time can't deadlock.
         for declared in sorted(schedules, key=lambda schedule: schedule.name):
-            schedule = await declared.completed(conn)
+            schedule = (await declared.completed(conn)).without_empty_scope()
             params = _declaration(schedule, app, now)
             if long_step(schedule.cron_expr):
                 schedule.check_steps(is_stored=await run.value(conn, "cron/has_times", params))

@@ -11,9 +11,10 @@ from typing import Any, Final
 
 import orjson
 
+from awa.core import context
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.engine.inserting.published import JobByName, PublishedOptions
+from awa.core.engine.inserting.published import JobByName, PublishedOptions, read_published
 from awa.core.engine.inserting.published_cache import published_for
 from awa.core.errors import Conflict, ValidationError
 from awa.core.fleet.gather import Databases, gather
@@ -38,6 +39,9 @@ async def store(conn: Connection, schedule: Schedule, *, is_moved: bool = False)
     A schedule that `is_moved` has had this expression in another database.
     """
     schedule = await schedule.completed(conn)
+    if "unique_opts" in schedule.job.options:
+        await _require_scope(conn, schedule.name, schedule.job.options.get("metadata", {}))
+    schedule = schedule.without_empty_scope()
     columns = columns_of(schedule) | {
         **schedule.bounds._asdict(),
         "name": schedule.name,
@@ -60,6 +64,14 @@ async def store(conn: Connection, schedule: Schedule, *, is_moved: bool = False)
     raise Conflict(f"others keep changing the schedule {schedule.name!r}", hint="set it again")
 
 
+async def _require_scope(conn: Connection, name: str, metadata: Mapping[str, Any]) -> None:
+    """Raise ValidationError unless the call, or else the stored schedule, has a whole scope."""
+    context.require_scope(metadata)
+    has_values = context.SCOPE_KEY in context.only_scope(metadata)
+    if has_values or not (await _stored_times(conn, name)).get("has_scope"):
+        context.require_scope_values(metadata)
+
+
 async def with_published_options(
     conn: Connection, job: NewJob, args: object, options: JobOptions, tasks: Tasks
 ) -> NewJob:
@@ -74,8 +86,8 @@ async def store_by_kind(
     conn: Connection, schedule: Schedule, overrides: Mapping[str, Any]
 ) -> CronJob:
     """Store a schedule with its task's published options, unless `overrides` replaces them."""
-    published = PublishedOptions()
-    (job,) = await published.add_to(conn, [JobByName(*schedule.job, tuple(overrides))])
+    published = PublishedOptions(by_kind=await read_published(conn, {schedule.job.options["kind"]}))
+    job = published.completed(JobByName(*schedule.job, tuple(overrides)))
     warnings = await remarks.NewNames().about(conn, [job.options])
     schedule = replace(schedule, job=job)
     warnings += [f"Check the schedule: {pitfall}." for pitfall in schedule.pitfalls()]

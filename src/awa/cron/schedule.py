@@ -19,7 +19,7 @@ from awa.core.errors import FieldProblem, ValidationError, invalid_field, invali
 from awa.core.job import ENQUEUED_BY_KEY
 from awa.core.logs import Log
 from awa.core.options import EXPIRES_KEY, JobOptions, check_options
-from awa.core.tasks.prepare import NewJob, prepare
+from awa.core.tasks.prepare import NewJob, prepare_unchecked
 from awa.core.tasks.task import Tasks
 from awa.core.units.formatting import quantity
 from awa.core.units.times import InvalidTime, read_time
@@ -70,6 +70,13 @@ class Schedule:
         if self.complete_job is None:
             return self
         return replace(self, job=await self.complete_job(conn, self.job))
+
+    def without_empty_scope(self) -> Schedule:
+        """Drop a scope that has no values, so that it doesn't replace the stored scope."""
+        metadata = self.job.options.get("metadata", {})
+        if metadata.get(context.SCOPE_KEY) and context.KEY not in metadata:
+            return replace(self, job=_with_scope_only(self.job))
+        return self
 
     def check_steps(self, *, is_stored: bool) -> None:
         """Raise ValidationError for a step such as */90, unless the schedule has it already."""
@@ -124,16 +131,16 @@ def make_schedule(
     if problems:
         raise invalid_fields("schedule", problems)
     expression, zone = _times(cron_expr, check_timezone(timezone))
-    new_job = partial(prepare, args, check_options(cast("JobOptions", options)), tasks)
+    new_job = partial(prepare_unchecked, args, check_options(cast("JobOptions", options)), tasks)
     if is_declared:  # even if a handler imports the declaration
         job = Context().run(context.call_with, {}, new_job)
     else:
         values = context.current() if context.declared_scope() else {}
         job = _with_scope_only(context.call_with(values, new_job))
-        if "unique_opts" in job.options and context.declared_scope() is None:
-            context.require_scope(
-                {context.KEY: context.current()} | job.options.get("metadata", {})
-            )
+    if "unique_opts" in job.options:  # `dynamic.store` checks the values of the scope
+        is_undeclared = not is_declared and context.declared_scope() is None
+        dropped = {context.KEY: context.current()} if is_undeclared else {}
+        context.require_scope(dropped | job.options.get("metadata", {}))
     _refuse_per_job(job.options)  # a draft brings its own options
     return Schedule(
         name=check_schedule_name(name),

@@ -25,7 +25,7 @@ from awa.core.job import JOB_COLUMNS, Job
 from awa.core.options import DEFAULTS, JOB_OPTIONS, JobOptions, check_options
 from awa.core.outcome import decision_in
 from awa.core.tasks.batching import RUNS_ALONE
-from awa.core.tasks.prepare import NewJob, prepare
+from awa.core.tasks.prepare import NewJob, prepare_unchecked
 from awa.core.tasks.task import Task, Tasks
 from awa.testing.django import threads_for
 from awa.testing.workflows import MemoryStore, Signals
@@ -284,10 +284,10 @@ async def run_job(
     """
     if isinstance(given, Job):
         stored = {name: getattr(given, name) for name in JOB_COLUMNS if name in JOB_OPTIONS}
-        new = prepare(given.args, check_options(cast("JobOptions", stored)), client.tasks)
+        new = prepare_unchecked(given.args, check_options(cast("JobOptions", stored)), client.tasks)
         row = claimed_row(new, given.id, given.attempt + 1, list(given.errors) or None)
     else:
-        row = claimed_row(prepare(given, check_options(options), client.tasks))
+        row = claimed_row(prepare_unchecked(given, check_options(options), client.tasks))
     client.tasks.need(row.kind)
     if attempt is not None:
         row.attempt = attempt

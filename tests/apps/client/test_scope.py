@@ -68,14 +68,13 @@ async def operate(client, op_kind, spec, **terms):
 @pytest.mark.parametrize("form", FORMS)
 async def test_equal_calls_merge_only_within_one_scope(client, form):
     task = task_of(client, **FORMS[form])
-    tenants = ["acme", "globex", None, 7, "7"]
+    tenants = ["acme", "globex", "", 7, "7"]
     first = [(await as_tenant(name, task.enqueue, 1, request=1)).id for name in tenants]
     assert len(set(first)) == len(tenants)
     assert [(await as_tenant(name, task.enqueue, 1, request=2)).id for name in tenants] == first
     for name, job_id in zip(tenants, first, strict=True):
         jobs = await as_tenant(name, task.enqueue_many, [(1,), (1,)])
         assert [job.id for job in jobs] == [job_id, job_id]
-    assert (await task.enqueue(1)).id == first[2]
     assert (await as_tenant("globex", client.cancel_by_unique_key, task.draft(1))).id == first[1]
     with pytest.raises(awa.NotFound):
         await as_tenant("initech", client.cancel_by_unique_key, task.draft(1))
@@ -102,7 +101,7 @@ async def test_unique_job_with_a_context_needs_a_declared_scope(client, form):
 
 async def test_misspelt_key_of_the_scope_is_refused(client):
     declare(["tennant"])
-    with pytest.raises(awa.ValidationError, match="no key 'tennant', but it has 'tenant'"):
+    with pytest.raises(awa.ValidationError, match="'tennant', but the context has only 'tenant'"):
         await as_tenant("acme", task_of(client, unique_opts=IGNORE).enqueue, 1)
 
 
@@ -117,15 +116,10 @@ async def test_job_from_before_the_declaration_belongs_to_its_context(client, fo
     task = task_of(client, **FORMS[form])
     older = await stored_before("acme", task)
     with pytest.raises(awa.NotFound):
-        await client.cancel_by_unique_key(task.draft(1))
-    for name in ("globex", None):
-        with pytest.raises(awa.NotFound):
-            await as_tenant(name, client.cancel_by_unique_key, task.draft(1))
-    globex, nobody = [await as_tenant(name, task.enqueue, 1) for name in ("globex", None)]
-    assert len({older.id, globex.id, nobody.id}) == 3
+        await as_tenant("globex", client.cancel_by_unique_key, task.draft(1))
+    assert (await as_tenant("globex", task.enqueue, 1)).id != older.id
     assert (await as_tenant("acme", task.enqueue, 1)).id == older.id
     assert (await as_tenant("acme", client.cancel_by_unique_key, task.draft(1))).id == older.id
-    assert (await as_tenant(None, task.enqueue, 1)).id == nobody.id
 
 
 async def test_debounced_jobs_of_two_scopes_run_at_the_same_time(client, conn):

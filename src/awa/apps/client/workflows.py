@@ -86,8 +86,8 @@ class WorkflowMethods(TaskMethods):
             **options: The task options that `awa.TaskOptions` explains: `kind`, `aliases`, `queue`,
                 `priority`, `tags`, `max_attempts`, `backoff`, `autoretry_for`, `timeout`,
                 `expires`, `unique_opts`, `concurrency_key`, `concurrency_limit`, `sequential`,
-                `on_completed`, `on_failed`, `unknown_args` and `keep`. Workflows don't support
-                `executor` or `debounce`.
+                `scope`, `on_completed`, `on_failed`, `unknown_args` and `keep`. Workflows don't
+                support `executor` or `debounce`.
 
         Returns:
             An `awa.FunctionTask`, or a decorator that creates one.

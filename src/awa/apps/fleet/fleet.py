@@ -45,7 +45,7 @@ from awa.core.options import JobOptions, check_options
 from awa.core.outcome import Backoff
 from awa.core.settings import Settings
 from awa.core.tasks.draft_connections import using_draft_connection
-from awa.core.tasks.prepare import prepare, prepare_alike, prepare_many
+from awa.core.tasks.prepare import prepare_alike, prepare_many, prepare_unchecked
 from awa.core.tasks.task import UnknownArgs
 from awa.cron import dynamic
 from awa.cron.schedule import Schedule
@@ -266,7 +266,7 @@ class Fleet(AsyncClient):
         """
         if (member := await self._members.chosen(key, database)) is not None:
             return await member.insert(args, **options)
-        used = prepare(args, check_options(options), self.tasks).options
+        used = prepare_unchecked(args, check_options(options), self.tasks).options
         return await self._anywhere(
             [args], options, used, lambda member: member.insert(args, **options)
         )
@@ -302,7 +302,7 @@ class Fleet(AsyncClient):
         jobs = list(jobs)
         checked = check_options(options)
         uniform = prepare_alike(jobs, checked, self.tasks)
-        prepared = [] if uniform else prepare_many(jobs, checked, self.tasks)
+        prepared = [] if uniform else prepare_many(jobs, checked, self.tasks, checked=False)
         used = uniform[0] if uniform else {name for job in prepared for name in job.options}
         return await self._anywhere(
             jobs, options, used, lambda member: member.insert_many(jobs, **options)

@@ -149,7 +149,7 @@ def draft_call(
 def prepare(job: object, options: Options, tasks: Tasks | None = None) -> NewJob:
     """Return the job to store. Raises ValidationError."""
     new = prepare_unchecked(job, options, tasks)
-    if "metadata" in new.options:
+    if "metadata" in new.options or "unique_opts" in new.options:
         check_complete(new.options)
     return new
 
@@ -159,6 +159,7 @@ def check_complete(options: Options) -> None:
     metadata = options.get("metadata", {})
     if "unique_opts" in options:
         context.require_scope(metadata)
+        context.require_scope_values(metadata)
     if (due := options.get("run_at")) is not None and (end := _expiry(metadata)) and end <= due:
         raise invalid_field(
             "expires",
@@ -195,11 +196,18 @@ def prepare_unchecked(job: object, options: Options, tasks: Tasks | None = None)
     else:
         _check_unique_fields(args, text, job_options.get("unique_opts"))
         _add_concurrency(job_options, args, None if task is None else task.concurrency)
+    if "unique_opts" in job_options and task is not None and task.is_unscoped:
+        job_options = unscoped(job_options)
     if "tags" in job_options and "tags" not in options and has_templates(job_options["tags"]):
         job_options["tags"] = filled_tags(job_options["tags"], args)
     if "sequential" in job_options:
         store_order(job_options)
     return NewJob(text, job_options)
+
+
+def unscoped(options: Options) -> Options:
+    """Return the options of a job whose unique key ignores the scope. It keeps its context."""
+    return options | {"metadata": options.get("metadata", {}) | {context.UNSCOPED_KEY: True}}
 
 
 def _unwrap_drafts(job: object, options: Options) -> tuple[object, Options]:

@@ -138,6 +138,9 @@ class TaskOptions[A](_JobDefaults, total=False):
         sequential: Run the jobs of a concurrency key one at a time, in order. With True, a failed
             job blocks the later jobs. With "continue", the next job starts anyway.
         debounce: Run only the last of several calls with the same key. See `awa.Debounce`.
+        scope: Pass `[]` if the task's unique and debounced jobs belong to no tenant, or if their
+            arguments identify it. Equal calls then merge, whoever makes them. By default, they
+            merge within the scope that `awa.before_enqueue` declares.
         on_completed: A synchronous function that receives the job and returns follow-up jobs
             (argument objects or drafts). They are inserted in the transaction that completes the
             job.
@@ -156,6 +159,7 @@ class TaskOptions[A](_JobDefaults, total=False):
     concurrency_key: KeyOf | None
     concurrency_limit: int | None
     debounce: Debounce | None
+    scope: Sequence[str] | None
     executor: Literal["process"] | None
     timeout: float | timedelta | None
     autoretry_for: Sequence[type[BaseException]] | None
@@ -179,6 +183,7 @@ class Task[A]:
     defaults: Options = field(default_factory=dict)
     concurrency: Concurrency | None = None
     debounce: Debouncing | None = None
+    is_unscoped: bool = False  # its unique and debounce keys ignore the scope
     signature: Signature | None = None  # of a function task
     origin: Origin | None = None  # of a task that runs in the process pool
     timeout_s: float | None = None
@@ -290,6 +295,7 @@ class Tasks:
             defaults=defaults,
             concurrency=keys if debounce is None else debounce.concurrency,
             debounce=debounce,
+            is_unscoped=_is_unscoped(options.get("scope")),
             signature=signature,
             origin=Origin(function, kind) if options.get("executor") == "process" else None,
             timeout_s=in_seconds(options.get("timeout")),
@@ -412,6 +418,13 @@ def check_unknown_args(choice: UnknownArgs | None) -> UnknownArgs | None:
     if choice not in (None, "warn", "wait"):
         raise invalid_field("unknown_args", f'expected "warn" or "wait", got {choice!r}')
     return choice
+
+
+def _is_unscoped(scope: object) -> bool:
+    if scope not in (None, [], ()):
+        hint = "declare the keys of the scope with @awa.before_enqueue(scope=[…])"
+        raise invalid_field("scope", f"a task only takes [], got {scope!r}", hint=hint)
+    return scope is not None
 
 
 def _keep_seconds(keep: object) -> float | None:

@@ -2,10 +2,12 @@
 -- index: cron_jobs primary key
 CREATE OR REPLACE FUNCTION awa.schedule_times(p_name text)
 RETURNS TABLE (now timestamptz, app text, cron_expr text, every_s int, timezone text, missed text,
-               next_fire_at timestamptz, declared_at timestamptz, is_paused boolean)
+               next_fire_at timestamptz, declared_at timestamptz, is_paused boolean,
+               has_scope boolean)
 LANGUAGE sql VOLATILE SECURITY DEFINER AS $$
     SELECT clock_timestamp(), c.app, c.cron_expr, c.every_s, c.timezone, c.missed, c.next_fire_at,
-           c.declared_at, c.paused_at IS NOT NULL
+           c.declared_at, c.paused_at IS NOT NULL,
+           coalesce(awa.scope_of(c.options -> 'metadata') <> '{}', false)
       FROM (SELECT) one LEFT JOIN awa.cron_jobs c ON c.name = p_name;
 $$;
 

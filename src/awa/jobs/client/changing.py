@@ -18,11 +18,13 @@ from awa.toolkit.fleet import in_job_database
 if TYPE_CHECKING:
     import psycopg
 
+    from awa.core.engine.inserting import unique
     from awa.core.engine.inserting.published_cache import published_for
     from awa.core.engine.inserting.task_keys import publish_keys
     from awa.jobs import change
     from awa.jobs.edit import edit_job_args
 else:
+    unique = lazy.module("awa.core.engine.inserting.unique")
     published_for = lazy.name("awa.core.engine.inserting.published_cache", "published_for")
     publish_keys = lazy.name("awa.core.engine.inserting.task_keys", "publish_keys")
     edit_job_args = lazy.name("awa.jobs.edit", "edit_job_args")
@@ -110,8 +112,9 @@ class ChangingMethods(ClientBase):
         enqueued. A fleet finds only jobs that were enqueued without a placement `key` or
         `database`, or else those in the database of `connection`.
 
-        It looks only in the caller's scope: see `awa.before_enqueue`. As with `cancel`, no undo
-        restarts a job with this key that is cancelled already.
+        It looks only in the caller's scope, unless the task has `scope=[]`: see
+        `awa.before_enqueue`. As with `cancel`, no undo restarts a job with this key that is
+        cancelled already.
 
         Args:
             args: The job's arguments.
@@ -129,8 +132,9 @@ class ChangingMethods(ClientBase):
             The cancelled job.
 
         Raises:
-            ValidationError: If nothing identifies the job, or both `key` and `unique_opts` are
-                given.
+            ValidationError: If nothing identifies the job, both `key` and `unique_opts` are given,
+                or the scope has no value. An explicit `key` of a task with `scope=[]` needs no
+                value if you pass `kind`, or if a job holds the key.
             NotFound: If no job holds the key.
             Conflict: If the job that holds the key has already ended, or if no job holds it and
                 another transaction keeps changing a cancelled job with this key.
@@ -153,6 +157,7 @@ class ChangingMethods(ClientBase):
                 unique_key = published.for_unique_keys().complete(
                     unique_key, args, given, self.tasks
                 )
+            unique_key = await unique.in_scope(conn, unique_key, self.tasks)
             return await change.cancel_by_unique_key(conn, unique_key, reason=reason)
 
     @in_job_database()

@@ -11,7 +11,7 @@ from awa.core.checks import check_kind
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.tasks.draft_connections import FOR_LATER_JOBS, refuse_unused
 from awa.core.tasks.prepare import Call as TaskCall
-from awa.core.tasks.prepare import Draft, NewJob, check_complete, prepare, prepare_unchecked
+from awa.core.tasks.prepare import Draft, NewJob, check_complete, prepare_unchecked
 from awa.workflows.calls.children import NOT_DETERMINISTIC, as_children
 from awa.workflows.calls.waiting import Call
 from awa.workflows.errors import Continuing
@@ -169,7 +169,7 @@ class _Continue(Call[NoReturn]):
                 read = values[name]
                 if not is_plain and not accepts(value, restore(read, details_of(value, read))):
                     raise invalid_field(name, f"its {type(value).__name__} would change in JSON")
-            self._job: NewJob = prepare(
+            self._job: NewJob = prepare_unchecked(
                 TaskCall(task, values, text, {}, shape=shape, keyed=None), {}
             )
         except ValidationError as problem:

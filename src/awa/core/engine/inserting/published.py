@@ -29,11 +29,13 @@ from awa.core.tasks.prepare import (
     prepare_many,
     prepare_unchecked,
     task_of,
+    unscoped,
 )
 from awa.core.tasks.task import Task, Tasks
 
 # A task with one of these published options can give each of its jobs other values.
 _PER_JOB: Final = frozenset({"key", "unique_opts", "tag_defaults"})
+_OF_SCOPE: Final = frozenset({"scope", "unscoped"})
 # Among the options of a follow-up whose task the worker lacks: those that the caller has set.
 _EXPLICIT: Final = "explicit_options"
 
@@ -69,6 +71,8 @@ def options_to_publish(task: Task[Any], default_args: Mapping[str, Any]) -> str 
         options["tag_defaults"] = defaults_for(options["tags"])
     if (scope := context.declared_scope()) is not None:
         options["scope"] = scope
+    if task.is_unscoped:
+        options["unscoped"] = True
     return json.dumps(options, default=datetime.isoformat) if options else None
 
 
@@ -138,7 +142,7 @@ class PublishedOptions:
             elif job.options is shared:
                 completed.append(NewJob(job.args_json, completed[-1].options))
             else:
-                completed.append(_checked(self._completed(job)))
+                completed.append(_checked(self.completed(job)))
                 is_per_job = _PER_JOB & self._by_kind[job.options["kind"]].keys()
                 shared = None if is_per_job else job.options
         return completed
@@ -180,25 +184,37 @@ class PublishedOptions:
         if kind_without_task(job, dict(options), tasks) not in self._by_kind:
             return new
         explicit = tuple(_unwrapped(job, options)[1])
-        return self._completed(JobByName(*new, explicit), arguments_of(job))
+        return self.completed(JobByName(*new, explicit), arguments_of(job))
 
     def for_unique_keys(self) -> PublishedOptions:
         """Return only the options that decide a job's unique key."""
         by_kind = {}
         for kind, options in self._by_kind.items():
             is_debounced = options.get("key", {}).get("debounce")
-            needed = ("queue", "scope", "key" if is_debounced else "unique_opts")
+            needed = ("queue", "key" if is_debounced else "unique_opts")
             by_kind[kind] = {name: options[name] for name in needed if name in options}
         return PublishedOptions(by_kind=by_kind)
 
-    def _completed(self, job: JobByName, args: object = None) -> NewJob:
-        published = dict(self._by_kind[job.options["kind"]])
+    def with_scope(self, options: Options, *, has_key: bool) -> Options:
+        """Return a job's options with the published scope. `has_key` is true if it is unique."""
+        published = self._by_kind.get(options["kind"], {})
+        metadata = options.get("metadata", {})
+        scope = published.get("scope")
+        if (scope is not None and context.KEY in metadata) or (scope and has_key):
+            options = options | {"metadata": {context.SCOPE_KEY: scope} | metadata}
+        return unscoped(options) if has_key and published.get("unscoped") else options
+
+    def completed(self, job: JobByName, args: object = None) -> NewJob:
+        """Return a job with the options of its task, without `check_complete`."""
         options = dict(job.options)
-        scope = published.pop("scope", None)
-        if scope is not None and context.KEY in options.get("metadata", {}):
-            options["metadata"] = {context.SCOPE_KEY: scope} | options["metadata"]
-        if (explicit := job.explicit_options) is None:
-            return NewJob(job.args_json, options)
+        if job.explicit_options is not None:
+            options = self._task_options(job, job.explicit_options, args)
+        return NewJob(job.args_json, self.with_scope(options, has_key="unique_opts" in options))
+
+    def _task_options(self, job: JobByName, explicit: tuple[str, ...], args: object) -> Options:
+        stored = self._by_kind[job.options["kind"]]
+        published = {name: value for name, value in stored.items() if name not in _OF_SCOPE}
+        options = dict(job.options)
         key, tag_defaults = published.pop("key", None), published.pop("tag_defaults", None)
         options |= {name: value for name, value in published.items() if name not in explicit}
         if self._on_conflict and "unique_opts" in published.keys() - explicit:
@@ -218,7 +234,7 @@ class PublishedOptions:
             message = f"don't fit a template of the task {options['kind']}: {problem}"
             raise invalid_field("args", message) from problem
         store_order(options)
-        return NewJob(job.args_json, options)
+        return options
 
 
 def _checked(job: NewJob) -> NewJob:

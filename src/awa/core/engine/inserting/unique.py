@@ -5,9 +5,31 @@ from collections.abc import Sequence
 from awa.core import context, json
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
+from awa.core.engine.inserting.published_cache import published_for
 from awa.core.engine.inserting.route import Route
 from awa.core.engine.job_texts import decoded
-from awa.core.tasks.prepare import NewJob
+from awa.core.tasks.prepare import NewJob, task_of, unscoped
+from awa.core.tasks.task import Tasks
+
+
+async def in_scope(conn: Connection, key: NewJob, tasks: Tasks) -> NewJob:
+    """Return a key with its task's scope. Raises ValidationError if that lacks a value.
+
+    An explicit key may come without a kind. The task is then that of the job which holds the key
+    outside of all scopes, if there is one.
+    """
+    options = key.options
+    if options["kind"] is None and (context.declared_scope() or "metadata" in options):
+        job_id = await holder(conn, key._replace(options=unscoped(options)))
+        jobs = {} if job_id is None else await holders(conn, [job_id]) or {}
+        options = options | {"kind": next((job["kind"] for job in jobs.values()), None)}
+    if (task := task_of(options["kind"], tasks)) is not None:
+        options = unscoped(options) if task.is_unscoped else options
+    elif options["kind"] is not None:
+        published = await published_for(conn, [{}], {"kind": options["kind"]}, tasks)
+        options = published.with_scope(options, has_key=True)
+    context.require_scope_values(options.get("metadata", {}))
+    return key._replace(options=options)
 
 
 async def holder(conn: Connection, job: NewJob) -> int | None:
@@ -21,8 +43,9 @@ async def holder_and_cancelled(conn: Connection, job: NewJob) -> tuple[int | Non
     unique_opts = options.get("unique_opts", {})
     # Without a context, the call still mustn't find an older job that is somebody's work.
     metadata = {context.SCOPE_KEY: context.declared_scope()} | options.get("metadata", {})
-    if metadata[context.SCOPE_KEY]:
-        scope = {name: metadata.get(name) for name in (context.KEY, context.SCOPE_KEY)}
+    if metadata[context.SCOPE_KEY] or context.UNSCOPED_KEY in metadata:
+        names = (context.KEY, context.SCOPE_KEY, context.UNSCOPED_KEY)
+        scope = {name: metadata[name] for name in names if name in metadata}
         unique_opts = unique_opts | {"scope": scope}
     params = {
         "kind": options.get("kind"),

@@ -55,6 +55,7 @@ DECLARE
     metadata constant jsonb := p_unique_opts -> 'scope';
     scope constant jsonb := awa.scope_of(metadata);
     keys constant jsonb := metadata -> '_awa_scope';
+    is_unscoped constant boolean := metadata ? '_awa_unscoped';
     unscoped bytea[];
     recipes bytea[];
 BEGIN
@@ -77,5 +78,6 @@ BEGIN
                                     ELSE '' END
                                = CASE get_byte(given.recipe, 1) & 1 WHEN 1 THEN p_queue ELSE '' END
                          ORDER BY ended.finalized_at DESC LIMIT newest_max) job
-                  WHERE scope IS NULL OR awa.context_values(job.metadata, keys) = scope);
+                  WHERE scope IS NULL OR is_unscoped
+                     OR awa.context_values(job.metadata, keys) = scope);
 END $$;

@@ -65,16 +65,27 @@ END $$;
 -- core/tasks/prepare.py. It isn't part of awa.check_job, which also sees imports and late ticks.
 CREATE OR REPLACE FUNCTION awa.check_complete(o awa.job_options) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    scope constant jsonb := CASE WHEN o.unique_opts IS NOT NULL THEN awa.scope_of(o.metadata) END;
 BEGIN
     IF isfinite(o.run_at) AND awa.is_expired(o.metadata, clock_timestamp(), o.run_at) THEN
         RAISE EXCEPTION 'the job would expire before it is due at %, and never run', o.run_at
             USING ERRCODE = '22023', HINT = '_awa_expires counts from the enqueue. Raise it.';
-    ELSIF o.unique_opts IS NOT NULL AND awa.scope_of(o.metadata) IS NULL
-          AND o.metadata @? '$._awa_context.* ? (@ != null)' THEN
+    ELSIF o.unique_opts IS NULL OR o.metadata ? '_awa_unscoped'
+          OR starts_with(o.unique_opts ->> 'key', '_awa_stored:') THEN  -- an exported key
+        RETURN;
+    ELSIF scope IS NULL AND o.metadata @? '$._awa_context.* ? (@ != null)' THEN
         RAISE EXCEPTION 'a unique job has a context, but no scope says whose work it is'
             USING ERRCODE = '22023',
             HINT = 'Add "_awa_scope": ["tenant"] to the metadata, with the keys that identify the '
                 'tenant, or "_awa_scope": [] if none does.';
+    ELSIF scope IS NULL THEN
+        RETURN;
+    ELSIF NOT scope ?& ARRAY(SELECT jsonb_array_elements_text(o.metadata -> '_awa_scope')) THEN
+        RAISE EXCEPTION 'a unique job needs a value for each key of its scope %',
+            o.metadata -> '_awa_scope' USING ERRCODE = '22023',
+            HINT = 'Add the values to "_awa_context", or write "_awa_scope": [] for work that '
+                'belongs to nobody or that its arguments identify.';
     END IF;
 END $$;
 

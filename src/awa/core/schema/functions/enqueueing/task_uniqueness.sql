@@ -91,7 +91,8 @@ END $$;
 -- params: the result of awa.possible_recipes; the job's queue and metadata
 -- A job that was stored before the scope was declared has a key without one. That key counts if the
 -- job's context agrees. A job that is nobody's work also gets such a key, so that it merges with
--- those of producers without a context, unless somebody's older job holds it.
+-- those of producers without a context, unless somebody's older job holds it. So does the job of a
+-- task with scope=[], whose earlier jobs may have a key in the caller's scope.
 CREATE OR REPLACE FUNCTION awa.recipes_in_scope(p_recipes bytea[], p_queue text, p_metadata jsonb)
 RETURNS bytea[]
 LANGUAGE plpgsql VOLATILE AS $$
@@ -103,11 +104,13 @@ DECLARE
     holder jsonb;
     agreeing bytea[] := '{}';
     scoped bytea[] := '{}';
-    is_shared boolean := scope = '{}';
+    is_unscoped constant boolean := p_metadata ? '_awa_unscoped';
+    is_shared boolean := scope = '{}' OR is_unscoped;
 BEGIN
     IF scope IS NULL OR keys = '[]' THEN RETURN p_recipes; END IF;
     FOREACH recipe IN ARRAY p_recipes LOOP
         scoped := scoped || awa.scoped_recipe(recipe, digest);
+        CONTINUE WHEN is_unscoped;
         holder := awa.holder_metadata(awa.held_key(recipe, p_queue));
         CONTINUE WHEN holder IS NULL;
         IF awa.context_values(holder, keys) = scope THEN
