@@ -1,11 +1,13 @@
 """Workflows that older releases left open finish, and repeat no step."""
 
+from datetime import UTC, datetime, timedelta
+
 import pytest
 
 import awa
 from awa.testing import drain
-from tests.upgrades import open_workflows
-from tests.upgrades.releases import WITH_WORKFLOWS, Version, check_out
+from tests.upgrades import open_windows, open_workflows
+from tests.upgrades.releases import RELEASES, WITH_WORKFLOWS, Version, check_out
 
 pytestmark = pytest.mark.slow
 
@@ -23,6 +25,33 @@ async def test_open_workflows_finish_and_repeat_no_step(empty_database_url, comm
         assert results == expected
         async with client.connection() as conn:
             assert await (await conn.execute(REPEATED)).fetchall() == []
+
+
+@pytest.mark.parametrize("schema", ["old", "new"])
+async def test_windows_of_release_2_0_continue(empty_database_url, schema):
+    ran = []
+    async with awa.AsyncClient(empty_database_url) as client:
+        if schema == "new":
+            await client.migrate()
+        older = Version(check_out(RELEASES[18]), empty_database_url)
+        older.run(open_windows.__file__, *["migrate"] if schema == "old" else [])
+        await client.migrate()
+        index, _ = open_windows.define(client, ran)
+        soon = datetime.now(UTC) + timedelta(hours=1)
+        assert max(job.run_at for job in await client.list_jobs(kind="index")) < soon
+        async with client.connection() as conn:
+            await conn.execute("UPDATE awa.deferred_jobs SET created_at = '2020-01-01'")
+
+        for operation in await client.list_batch_operations():
+            await client.undo_batch_operation(operation["id"])
+        await client.retry((await client.list_jobs("kind:reindex arg:way=cancelled"))[0])
+        await index.enqueue("open", 10)
+        await drain(client, reraise=True)
+
+        assert len(await client.list_jobs("kind:reindex state:completed")) == 4
+    for way in open_windows.WAYS:
+        expected = [0, 10, 1, 2, 3] if way == "open" else [0, 1, 2, 3]
+        assert [n for ran_way, n in ran if ran_way == way] == expected
 
 
 async def test_lambda_in_a_comprehension_that_python_3_11_has_recorded_is_recognised(client, conn):

@@ -9,39 +9,15 @@ import awa
 from awa.testing import drain, run_job
 from awa.workflows import waits
 from awa.workflows.service import advance
-from tests.batch.kit import rows, value
+from tests.batch.kit import value
 from tests.workflows.shop import later, open_shop
+from tests.workflows.windows import paid, under_way, with_batch
 
 
 @pytest.fixture
 async def shop(database_url, conn):
-    """`batch` charges its items with a limit. Each `nested` one is a workflow of its own."""
     async with open_shop(database_url, conn) as shop:
-        shop.limit, shop.options = 2, {}
-
-        @shop.client.workflow(kind="item")
-        async def item(n: int) -> str:
-            return await shop.charge.run(n)
-
-        @shop.client.workflow(kind="batch")
-        async def batch(count: int, nested: bool = False) -> list[str]:
-            task = (item if nested else shop.charge).options(**shop.options)
-            return await awa.gather(map(task.run, range(count)), limit=shop.limit)
-
-        shop.batch = batch
-        yield shop
-
-
-def paid(count):
-    return [f"paid {n}" for n in range(count)]
-
-
-async def under_way(shop, kind="charge"):
-    """Return the numbers of the jobs that have a place, or need none."""
-    query = """SELECT (args ->> 'n')::int AS n FROM awa.jobs
-                WHERE kind = %s AND finalized_at IS NULL AND (run_at > '9000-01-01') IS NOT TRUE
-                ORDER BY 1"""
-    return [row["n"] for row in await rows(shop.conn, query, kind)]
+        yield with_batch(shop)
 
 
 class Gauge:
@@ -262,14 +238,14 @@ async def test_waiting_child_says_why(shop):
 
 
 @pytest.mark.parametrize("command", ["show", "list"])
-async def test_commands_show_no_due_time_for_a_waiting_child(shop, request, command):
+async def test_commands_say_that_a_child_waits_for_its_turn(shop, request, command):
     await shop.started(shop.batch, 3)
     last = await value(shop.conn, "SELECT max(id) FROM awa.jobs WHERE kind = 'charge'")
     search = str(last) if command == "show" else f"id:{last}"
 
     ran = await asyncio.to_thread(request.getfixturevalue("awa"), "job", command, search)
 
-    assert "in its turn" in ran.out
+    assert "Waiting for its turn" in " ".join(ran.out.split())
 
 
 @pytest.mark.parametrize("branches", [False, True])

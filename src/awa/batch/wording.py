@@ -82,6 +82,7 @@ _FIELDS: Final = {
     "run_at": "due",
     "instead_of": "new max attempts",
     "instead_of_run_at": "new due time",
+    "awaits_turn": "now waits for its turn",
 }
 
 

@@ -33,6 +33,8 @@ CHECKPOINT_KEY: Final = "_awa_checkpoint"  # see checkpoint.py
 INTERRUPTIONS_KEY: Final = "_awa_interruptions"  # how often a shutdown has cut its handler off
 INTERRUPTED_AT_KEY: Final = "_awa_interrupted_at"  # the last times of that, for its history
 RESUMES_KEY: Final = "_awa_resumes"  # how it starts again after a shutdown; see resume_lanes.sql
+SHAPE_KEY: Final = "_awa_call"  # how the arguments were passed; see arguments/signature.py
+TURN_KEY: Final = "_awa_turn"  # of a child in a window; see awa.shown_metadata and awa.with_turn
 ROUND_KEY: Final = "_awa_round"  # of a workflow; see awa.continue_workflows
 _ADDED_KEYS: Final = frozenset(
     {CHECKPOINT_KEY, ENQUEUED_BY_KEY, KEEP_KEY, INTERRUPTIONS_KEY, INTERRUPTED_AT_KEY, RESUMES_KEY}
@@ -388,9 +390,16 @@ def link_to_parent() -> dict[str, int]:
 
 def own_metadata(metadata: Any) -> Any:
     """Return stored metadata without what Awa adds to ordinary jobs."""
-    if not isinstance(metadata, dict) or _ADDED_KEYS.isdisjoint(metadata):
+    if not isinstance(metadata, dict) or (
+        _ADDED_KEYS.isdisjoint(metadata) and SHAPE_KEY not in metadata
+    ):
         return metadata
-    return {name: value for name, value in metadata.items() if name not in _ADDED_KEYS}
+    own = {name: value for name, value in metadata.items() if name not in _ADDED_KEYS}
+    if isinstance(shape := own.get(SHAPE_KEY), dict) and "filled" in shape:
+        own[SHAPE_KEY] = {name: part for name, part in shape.items() if name != "filled"}
+        if not own[SHAPE_KEY]:
+            del own[SHAPE_KEY]
+    return own
 
 
 def parent_in(metadata: object) -> int | None:

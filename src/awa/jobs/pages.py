@@ -491,6 +491,9 @@ async def _job_page(request: Request, job_id: int, steps: str | None) -> Respons
         stack = await live_status.stack_of(conn, job)
         latest_step = await workflows.latest_step(conn, job_id)
         workflow = await workflows.of_job(conn, job, cursor=steps, mask=mask_of(request))
+        waits = (
+            {job_id: workflow["waits_for"]} if workflow else await workflows.waits(conn, [job_id])
+        )
         children = [step["children"] for step in workflow["steps"]] if workflow else []
         child_ids = [child["first_id"] for child in children if child]
         child_reasons = await wait_reasons.of_jobs(conn, child_ids)
@@ -502,6 +505,7 @@ async def _job_page(request: Request, job_id: int, steps: str | None) -> Respons
         wait=wait,
         stack=stack,
         workflow=workflow,
+        awaited=waits.get(job_id),
         latest_step=latest_step,
         child_reasons=child_reasons,
         parent=workflows.parent_of(job),

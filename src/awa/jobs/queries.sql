@@ -133,14 +133,14 @@ SELECT (SELECT f.job_id FROM awa.finished_jobs f
 
 -- name: leaves_gap
 -- Returns whether later sequential jobs with the key of an ended job wait or run.
--- index: finished_jobs and concurrency_admissions primary keys, deferred_jobs_sequential
+-- index: finished_jobs and concurrency_admissions primary keys, deferred_jobs_in_line
 -- bound: one job
 -- params: id
 SELECT EXISTS (SELECT FROM awa.finished_jobs f CROSS JOIN LATERAL (
-                      SELECT FROM awa.deferred_jobs d
-                       WHERE d.concurrency_key = f.concurrency_key AND d.job_id > f.job_id
-                         AND awa.is_sequential(d.concurrency_key, d.metadata)
-                         AND d.has_turn IS NULL ORDER BY d.has_turn, d.job_id LIMIT 1) later
+                      SELECT FROM awa.jobs_in_line d
+                       WHERE d.concurrency_key = f.concurrency_key AND d.has_turn IS NULL
+                         AND d.position > awa.line_position(f.job_id, f.metadata)
+                       ORDER BY d.has_turn, d.position LIMIT 1) later
                 WHERE f.job_id = %(id)s)
        OR EXISTS (SELECT FROM awa.finished_jobs f
                     JOIN awa.concurrency_admissions a ON a.key = f.concurrency_key

@@ -13,7 +13,7 @@ from uuid import UUID
 from awa import batch, workflows
 from awa.core.db.run import Row
 from awa.core.errors import UnknownJobKind
-from awa.core.job import interruption_times_in
+from awa.core.job import TURN_KEY, interruption_times_in
 from awa.core.tasks.prepare import WORKFLOW_KEY
 from awa.core.units.formatting import with_login
 
@@ -339,7 +339,7 @@ def _suspicion(error: object) -> str:
 def _planned(job: Row) -> Iterator[Event]:
     suspicion = _suspicion(job["errors"][-1] if job["errors"] else None)
     if job["state"] == "scheduled":
-        if workflows.awaits_turn(job):
+        if job["metadata"].get(TURN_KEY) == "awaited":
             return
         is_woken = job["metadata"].get(workflows.AWAITS_KEY)
         text = "Will check again at the latest" if is_woken else f"Will be ready{suspicion}"

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from awa.workflows.definition import AWAITS_KEY
     from awa.workflows.hidden import hidden_steps
     from awa.workflows.metrics import health_query, set_gauges
-    from awa.workflows.read import add_waits, awaits_turn, of_job, parent_of, waits
+    from awa.workflows.read import add_waits, of_job, parent_of, waits
     from awa.workflows.signals import (
         latest_step,
         refuse_second_answer,
@@ -24,7 +24,7 @@ else:
             "awa.workflows.definition": ["AWAITS_KEY"],
             "awa.workflows.hidden": ["hidden_steps"],
             "awa.workflows.metrics": ["health_query", "set_gauges"],
-            "awa.workflows.read": ["add_waits", "awaits_turn", "of_job", "parent_of", "waits"],
+            "awa.workflows.read": ["add_waits", "of_job", "parent_of", "waits"],
             "awa.workflows.signals": [
                 "latest_step",
                 "refuse_second_answer",
@@ -37,7 +37,6 @@ else:
 __all__ = [
     "AWAITS_KEY",
     "add_waits",
-    "awaits_turn",
     "blocker",
     "health_query",
     "hidden_steps",

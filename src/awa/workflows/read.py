@@ -352,11 +352,6 @@ async def waits(conn: Connection, job_ids: Sequence[int]) -> dict[int, Wait]:
     return found
 
 
-def awaits_turn(job: Mapping[str, Any]) -> bool:
-    """Return whether a job is beyond the limit of its gather, so that it has no due time."""
-    return job["state"] == "scheduled" and job["run_at"].year >= 9000 and bool(parent_of(job))
-
-
 def _wait(row: Row) -> Wait:
     # Any program can write the metadata.
     signals = [str(name) for name in row["signals"]] if isinstance(row["signals"], list) else []

@@ -83,7 +83,7 @@ SELECT d.job_id, d.metadata #> '{_awa_awaits,signals}' AS signals,
 -- params: ids
 SELECT d.job_id, w.workflow_id, w.places
   FROM awa.deferred_jobs d, awa.window_of(d.job_id, d.parent_step) w
- WHERE d.job_id = ANY (%(ids)b::bigint[]) AND awa.is_behind_window(d.run_at)
+ WHERE d.job_id = ANY (%(ids)b::bigint[]) AND awa.awaits_turn(d.parent_step, d.run_at)
 
 
 -- name: unreceived

@@ -14,7 +14,8 @@ LOCK = "PERFORM awa.lock_claims(p_lanes, p_claim_nos, p_seqs);"
 READ = "PERFORM awa.pause_point('wake.before_read');"
 CHECK = """due := ARRAY(SELECT deferred.job_id FROM awa.deferred_jobs deferred
     WHERE deferred.job_id = ANY (read_ids)
-    AND CASE WHEN deferred.state = 'scheduled' AND NOT awa.is_behind_window(deferred.run_at)
+    AND CASE WHEN deferred.state = 'scheduled'
+    AND NOT awa.awaits_turn(deferred.parent_step, deferred.run_at)
     THEN awa.can_continue(deferred.job_id, deferred.metadata -> '_awa_awaits', now_) END);"""
 COUNTS = races.test_only_completions_count_and_each_only_once
 

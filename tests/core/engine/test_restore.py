@@ -17,10 +17,13 @@ from awa.core.errors import DatabaseError
 from awa.embedded.binaries import PostgresBinaries, find_binaries
 from awa.embedded.postgres import Server
 from awa.monitoring.diagnosing.installation import examine
+from awa.testing import drain
 from awa.toolkit import history
 from tests.fixtures.engine import World
 from tests.fixtures.history import record
 from tests.fixtures.restores import all_waiting_are_served_once, carry_over
+from tests.workflows.shop import open_shop
+from tests.workflows.windows import paid, under_way, with_batch
 
 AGED_BY = 500
 
@@ -106,6 +109,24 @@ async def test_restore_within_one_cluster_loses_no_job_and_runs_none_twice(
     assert await there.fetch("SELECT trusted_from FROM awa.ring") == (0,)
     await all_waiting_are_served_once(there, before)
     await there.conn.close()
+
+
+@pytest.mark.long
+async def test_restored_window_keeps_its_limit_and_its_order(
+    aged: World, binaries: PostgresBinaries, tmp_path: Path, database_url: str, young_url: str
+) -> None:
+    in_order = {"concurrency_key": "key", "sequential": True}
+    async with open_shop(database_url, aged.conn) as shop:
+        with_batch(shop).options = in_order
+        job = await shop.started(shop.batch, 5)
+        await shop.charge.options(**in_order).enqueue(10)
+    carry_over(binaries, database_url, young_url, tmp_path / "dump")
+    there = await restored(young_url)
+    async with there.conn, open_shop(young_url, there.conn) as shop:
+        await drain(with_batch(shop).client, "default")
+        assert await under_way(shop) == [0, 1, 10]
+        assert await shop.result(job) == paid(5)
+        assert shop.ran == [f"charge {n}" for n in (0, 1, 10, 2, 3, 4)]
 
 
 @pytest.mark.long

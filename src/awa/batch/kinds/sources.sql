@@ -80,7 +80,8 @@ SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind, a.kind) AS kind, n.queue
        n.priority, coalesce(j.args, d.args, f.args, a.args) AS args, i.before,
        coalesce(j.attempt, d.attempt, f.attempt, a.attempt) AS attempt,
        coalesce(j.created_at, d.created_at, f.created_at, a.created_at) AS created_at,
-       coalesce(j.run_at, d.run_at, f.run_at, f.created_at, a.run_at) AS run_at,
+       coalesce(j.run_at, awa.due_time(d.parent_step, d.run_at), f.run_at, f.created_at, a.run_at)
+           AS run_at,
        coalesce(j.tags, d.tags, f.tags, a.tags, ARRAY[]::text[]) AS tags,
        coalesce(j.metadata, d.metadata, f.metadata, a.metadata) AS metadata,
        coalesce(j.errors, d.errors, f.errors, a.errors) AS errors,
@@ -97,7 +98,8 @@ SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind, a.kind) AS kind, n.queue
                 ELSE c.why END,
            CASE WHEN f.job_id IS NULL AND back.is_wanted IS NOT TRUE AND NOT %(also_ran)s
                      AND awa.is_set_since(
-                         i.before, i.processed_at, coalesce(d.run_at, e.run_at, e.created_at),
+                         i.before, i.processed_at,
+                         coalesce(awa.due_time(d.parent_step, d.run_at), e.run_at, e.created_at),
                          coalesce(j.max_attempts, d.max_attempts),
                          coalesce(d.replaced_at, e.replaced_at)) THEN 'changed_since'
                 WHEN i.before ? 'with_tags' AND to_jsonb(j.tags) @> (i.before -> 'with_tags')

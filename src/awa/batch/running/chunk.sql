@@ -114,8 +114,9 @@ locked_jobs AS NOT MATERIALIZED (
             ORDER BY entry.lane_seq
            OFFSET 0) job
     UNION ALL
-    SELECT job_id, kind, queue, state, priority, attempt, created_at, args, metadata,
-           run_at,
+    SELECT job_id, kind, queue, state, priority, attempt, created_at, args,
+           awa.shown_metadata(parent_step, run_at, metadata),
+           awa.due_time(parent_step, run_at),
            coalesce(tags, ARRAY[]::text[]),
            coalesce(errors, jsonb_build_array()),
            NULL::timestamptz

@@ -114,7 +114,8 @@ SELECT count(*) AS listed, (SELECT count(*) FROM matched p WHERE NOT {confirmed}
 WITH page AS MATERIALIZED (
     SELECT j.id, j.state = ANY (%(states)s) AND ({filter}) AS matches
       FROM (SELECT d.job_id AS id, d.kind, d.queue, d.state, d.priority, d.attempt, d.created_at,
-                   d.run_at, d.args, d.metadata,
+                   awa.due_time(d.parent_step, d.run_at) AS run_at, d.args,
+                   awa.shown_metadata(d.parent_step, d.run_at, d.metadata) AS metadata,
                    coalesce(d.tags, ARRAY[]::text[]) AS tags,
                    coalesce(d.errors, jsonb_build_array()) AS errors,
                    NULL::timestamptz AS finalized_at

@@ -13,7 +13,7 @@ BEGIN
     END IF;
     kept := kept - ('{_awa_progress,_awa_callback,_awa_trace,_awa_original_queue,_awa_checkpoint,'
         '_awa_original_priority,_awa_parent,_awa_awaits,_awa_enqueued_by,_awa_keep,'
-        '_awa_interruptions,_awa_interrupted_at,_awa_resumes}')::text[];
+        '_awa_interruptions,_awa_interrupted_at,_awa_resumes,_awa_turn}')::text[];
     IF awa.is_expired(kept, p_now, coalesce(p_run_at, p_now)) THEN
         kept := kept - '_awa_expires';
     END IF;

@@ -114,9 +114,11 @@ RETURNS boolean
 LANGUAGE sql STABLE
     RETURN (p_replaced_at > p_at OR p_max_attempts <> (p_before ->> 'instead_of')::int
             OR p_run_at <> (p_before ->> 'instead_of_run_at')::timestamptz
-               -- Unless the job has only got its turn: see workflows/sql/windows.sql.
-               AND NOT ((p_before ->> 'instead_of_run_at')::timestamptz >= '9000-01-01Z'
-                        AND p_run_at <= now())
+               -- Unless the job has only got its turn. Release 2.0 stored the sort key here.
+               AND CASE WHEN awa.is_behind_window((p_before ->> 'instead_of_run_at')::timestamptz)
+                        THEN p_run_at > now() AND p_run_at + awa.window_delay()
+                                                  <> (p_before ->> 'instead_of_run_at')::timestamptz
+                        ELSE NOT (p_before ? 'awaits_turn' AND p_run_at <= now()) END
             -- The operation made the job due at once, and it has got a newer time since.
             OR p_before ? 'run_at' AND NOT p_before ? 'instead_of_run_at' AND p_run_at > p_at)
            IS TRUE;
@@ -171,7 +173,8 @@ LANGUAGE sql VOLATILE AS $$
                     WHEN waiting_check.why IS NOT NULL THEN waiting_check.why
                     WHEN awa.is_set_since(
                              item.before, item.processed_at,
-                             coalesce(deferred.run_at, entry.run_at, entry.created_at),
+                             coalesce(awa.due_time(deferred.parent_step, deferred.run_at),
+                                      entry.run_at, entry.created_at),
                              coalesce(deferred.max_attempts, entry.max_attempts),
                              coalesce(deferred.replaced_at, entry.replaced_at)) THEN 'changed_since'
                END AS why

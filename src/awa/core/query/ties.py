@@ -58,6 +58,7 @@ HARMLESS_KEYS: Final = {
     "_awa_scope": "names the keys of the context that say whose work the job is",
     "_awa_timeout": "limits the time of each attempt, whenever and wherever it runs",
     "_awa_trace": "links the job to a trace",
+    "_awa_turn": "says whether and when a child in a window has got its turn",
     "_awa_unique": "has the options of a unique follow-up until another transaction frees its key",
 }
 """The other keys that Awa writes into the metadata, and why no operation has to consider them."""

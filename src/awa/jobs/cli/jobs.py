@@ -75,7 +75,7 @@ def job_line(job: Job[Any]) -> dict[str, Any]:
         "state": str(job.state),
         "priority": job.priority,
         "attempts": attempts(job, separator="/"),
-        "run_at": "in its turn" if workflows.awaits_turn(document) else short_time(job.run_at),
+        "run_at": short_time(job.run_at),
         "tags": list(document["tags"]),
         "args": brief(document["args"]),
     }
@@ -86,8 +86,6 @@ def job_page(job: Job[Any], unique: UniqueKey | None = None, **more: str) -> Ren
     document = {**more, **job_document(job)}
     if unique is not None:
         document["unique"] = f"by {', '.join(unique['by'])}; {unique['description']}"
-    if workflows.awaits_turn(document):
-        document["run_at"] = "in its turn, within the limit of its workflow's gather"
     args = document.pop("args")
     errors = document.pop("errors")
     document["id"] = str(document["id"])
@@ -290,6 +288,7 @@ async def show(
         rule = await rules.holding(conn, job_id) if job.state in WAITING_STATES else None
     async with session.connection() as conn:
         situation = await live_status.read(conn, job_id, with_stack=stack)
+        awaited = (await workflows.waits(conn, [job_id])).get(job_id)
     where = {"database": session.out.database} if session.out.database else {}
     if session.out.as_json:
         more = {"unique": key, "result": _result(job), "origin": situation["origin"]}
@@ -299,8 +298,10 @@ async def show(
     else:
         session.out.show(job_page(job, key, **where))
         live_status.show(session.out, job_id, job.state, situation)
+        if awaited:
+            session.out.literally(f"{awaited['description']}.")
         if WORKFLOW_KEY in job.metadata:
-            session.out.say(f"For its steps and what it waits for: awa workflow show {job_id}")
+            session.out.say(f"For its history and what it waits for: awa workflow show {job_id}")
     if rule is not None and not session.out.as_json:
         verb = "holds" if rule["is_held"] or rule["action"] == "hold" else "applies to"
         session.out.warn([f"{rules.in_words(rule)} {verb} this job. {rule['why'] or ''}".rstrip()])

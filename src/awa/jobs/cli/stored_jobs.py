@@ -8,7 +8,7 @@ import typer
 
 from awa.core.callback import RESULT_KEY
 from awa.core.checkpoint import without_checkpoint
-from awa.core.job import INTERRUPTED_AT_KEY, INTERRUPTIONS_KEY, RESUMES_KEY
+from awa.core.job import INTERRUPTED_AT_KEY, INTERRUPTIONS_KEY, RESUMES_KEY, TURN_KEY
 from awa.core.options import JOB_OPTIONS
 from awa.core.query.redaction.marks import texts_in
 from awa.core.query.redaction.masking import CUT, MASKED, is_placeholder
@@ -34,6 +34,7 @@ _HISTORY: Final = (
     "_awa_parent",
     "_awa_enqueued_by",
     "_awa_keep",
+    TURN_KEY,
 )
 _KEYS: Final = ("ordering_key", "unique_opts")
 _OMITTED: Final = "_awa_omitted"
@@ -88,6 +89,9 @@ class StoredJobs:
             has_run = WORKFLOW_KEY in metadata and bool(job.get("attempt") or job.get("errors"))
             self._counts["workflow"] += has_run or "_awa_awaits" in metadata
             self._counts["child"] += "_awa_parent" in metadata
+            # Release 2.0 exported a child that waited for its turn with a time 7,000 years ahead.
+            if "_awa_parent" in metadata and str(job.get("run_at")).startswith("90"):
+                del new["run_at"]
             if job["state"] == "completed":
                 metadata = without_checkpoint(metadata)
             copied_metadata = {key: value for key, value in metadata.items() if key not in _HISTORY}

@@ -1,7 +1,7 @@
 -- name: blocked_keys
 -- Returns the concurrency keys that stand still, grouped by the reason and the cause of their first
 -- job, with the oldest such job and the number of jobs behind them. Large groups come first.
--- index: the indexes of awa.key_blockers and awa.copies_of; deferred_jobs_sequential
+-- index: the indexes of awa.key_blockers and awa.copies_of; deferred_jobs_in_line
 -- bound: the blocking jobs, the errors of keys_max of them, and count_max jobs for max_rows groups
 -- params: max_rows, keys_max, count_max, ids_max; failures_min and wait_s, after which a retried job
 --         counts
@@ -29,10 +29,9 @@ SELECT c.reason, c.cause, c.error, c.keys, c.job_id, c.failures, c.kinds, c.queu
        (SELECT count(*) FROM blocking) AS all_keys,
        (SELECT count(*) FROM (
                SELECT FROM unnest(c.names) k(key) CROSS JOIN LATERAL (
-                      (SELECT FROM awa.deferred_jobs d
+                      (SELECT FROM awa.jobs_in_line d
                         WHERE d.concurrency_key = k.key AND d.has_turn IS NULL
-                          AND awa.is_sequential(d.concurrency_key, d.metadata)
-                        ORDER BY d.has_turn, d.job_id LIMIT %(count_max)s)
+                        ORDER BY d.has_turn, d.position LIMIT %(count_max)s)
                       UNION ALL
                       (SELECT FROM awa.parked_jobs d
                         WHERE c.reason = 'handler' AND d.concurrency_key = k.key

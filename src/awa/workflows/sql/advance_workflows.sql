@@ -63,7 +63,7 @@ BEGIN
     due := ARRAY(SELECT deferred.job_id FROM awa.deferred_jobs deferred
                   WHERE deferred.job_id = ANY (read_ids)
                     AND CASE WHEN deferred.state = 'scheduled'
-                                  AND NOT awa.is_behind_window(deferred.run_at)
+                                  AND NOT awa.awaits_turn(deferred.parent_step, deferred.run_at)
                         THEN awa.can_continue(deferred.job_id, deferred.metadata -> '_awa_awaits',
                                               now_) END);
     IF cardinality(due) > 0 THEN busy := awa.wake_workflows(due); END IF;

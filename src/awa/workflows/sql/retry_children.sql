@@ -168,8 +168,8 @@ BEGIN
     INSERT INTO awa.workflow_chores (workflow_id, step_id, children, action, run_at, due_at)
     SELECT step.workflow_id, step.step_id, step.children,
            CASE WHEN change.is_retry THEN 'retry' ELSE 'restore' END, change.children_at,
-           CASE WHEN awa.window_delay_of(change.job_id, change.parent_step, change.run_at) IS NULL
-                THEN clock_timestamp() ELSE change.run_at END
+           CASE WHEN awa.awaits_turn(change.parent_step, change.run_at) THEN change.run_at
+                ELSE clock_timestamp() END
       FROM awa.open_steps(revived) step JOIN unnest(p_changes) change
         ON change.job_id = step.workflow_id
      WHERE EXISTS (SELECT FROM awa.finished_jobs finished

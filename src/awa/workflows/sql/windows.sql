@@ -3,24 +3,23 @@
 -- All children are inserted at once, so that searches, operations and erasures find them. Together
 -- they form a window with N places. A child keeps its place until it ends, also between attempts.
 --
--- A child without a place is scheduled for its own due time plus 7,000 years. So no leader promotes
--- it, and a cancellation and its undo keep both facts without knowing about windows. Each event in
--- a workflow's inbox makes awa.fill_windows give the free places to the first such children.
+-- A child without a place is scheduled, and waits for its turn (see awa.awaits_turn). Each event in
+-- a workflow's inbox makes awa.fill_windows give the free places to the first such children. Other
+-- features only see a child's own due time, and awa.keep_to_windows applies the window to their
+-- changes.
 
--- Returns the time by which a child without a place is postponed. Hours ignore time zones.
-CREATE OR REPLACE FUNCTION awa.window_delay() RETURNS interval
-LANGUAGE sql IMMUTABLE
-    RETURN 7000 * 365 * interval '24 hours';
-
--- Returns the run_at of a child without a place that is due at this time (null: now).
-CREATE OR REPLACE FUNCTION awa.behind_window(p_due_at timestamptz) RETURNS timestamptz
-LANGUAGE sql STABLE
-    RETURN least(greatest(p_due_at, now()), '2999-01-01Z') + awa.window_delay();
-
--- Returns whether a time can be the result of awa.behind_window.
-CREATE OR REPLACE FUNCTION awa.is_behind_window(p_run_at timestamptz) RETURNS boolean
-LANGUAGE sql IMMUTABLE
-    RETURN p_run_at >= '9000-01-01Z';
+-- Returns the metadata of a child that gets its turn now. Its relative `expires` counts from `at`,
+-- and the first turn of a sequential child decides its `position` in the line.
+CREATE OR REPLACE FUNCTION awa.with_turn(p_id bigint, p_attempt int, p_metadata jsonb) RETURNS jsonb
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    IF (p_metadata ?| '{_awa_expires,_awa_sequential}') IS NOT TRUE THEN RETURN p_metadata; END IF;
+    RETURN p_metadata || jsonb_build_object('_awa_turn', jsonb_build_object(
+        'at', clock_timestamp(),
+        'position', CASE WHEN p_attempt > 0 OR p_metadata ? '_awa_turn'
+                         THEN awa.line_position(p_id, p_metadata)
+                         ELSE nextval('awa.job_positions') END));
+END $$;
 
 -- Returns the window of a job, or no row. It is inlined.
 -- index: the primary keys of workflow_steps and workflow_windows
@@ -33,13 +32,6 @@ LANGUAGE sql STABLE BEGIN ATOMIC
                                   WHERE step.id = p_parent_step)
        AND gather.children @> p_id;
 END;
-
--- Returns awa.window_delay if a deferred job waits for a place, and otherwise null.
-CREATE OR REPLACE FUNCTION awa.window_delay_of(p_id bigint, p_parent_step bigint,
-                                               p_run_at timestamptz) RETURNS interval
-LANGUAGE sql STABLE
-    RETURN CASE WHEN awa.is_behind_window(p_run_at)
-                THEN (SELECT awa.window_delay() FROM awa.window_of(p_id, p_parent_step)) END;
 
 -- Creates the windows of entries that have just been recorded, and starts their first children.
 -- index: workflow_steps primary key; the indexes of awa.fill_windows
@@ -115,7 +107,7 @@ BEGIN
         SELECT waiting.job_id FROM unnest(p_window.children) id_range CROSS JOIN LATERAL (
                SELECT child.job_id FROM awa.deferred_jobs child
                 WHERE child.job_id >= lower(id_range) AND child.job_id < upper(id_range)
-                  AND awa.is_behind_window(child.run_at)
+                  AND awa.awaits_turn(child.parent_step, child.run_at)
                 ORDER BY child.job_id LIMIT least(free, admitted_max)) waiting
          LIMIT least(free, admitted_max));
     IF next_ids <> '{}' THEN
@@ -150,7 +142,7 @@ BEGIN
                              WHERE child.job_id = place.job_id OFFSET 0)
                     OR EXISTS (SELECT FROM awa.deferred_jobs child
                                 WHERE child.job_id = place.job_id
-                                  AND awa.is_behind_window(child.run_at) OFFSET 0))
+                                  AND awa.awaits_turn(child.parent_step, child.run_at) OFFSET 0))
                    AND NOT EXISTS (SELECT FROM awa.workflow_chores chore
                                     WHERE chore.workflow_id = place.job_id
                                       AND chore.action = 'outlast' OFFSET 0) AS is_left
@@ -165,8 +157,8 @@ BEGIN
     RETURN p_window.places - taken.places;
 END $$;
 
--- Gives waiting children a place in their locked window, and their own due time. Returns how many
--- weren't locked.
+-- Gives waiting children a place in their locked window. They are due from now on, or at their own
+-- later time. Returns how many weren't locked.
 -- moves: scheduled -> available | scheduled
 -- index: deferred_jobs primary key; the indexes of awa.make_ready and awa.hasten_chores
 -- bound: the given rows
@@ -179,29 +171,29 @@ DECLARE
     admitted record;
 BEGIN
     WITH locked AS MATERIALIZED (
-        SELECT child.job_id, child.queue, child.run_at - awa.window_delay() <= now_ AS is_due,
-               child.concurrency_key, child.metadata ? '_awa_awaits' AS has_journal
-          FROM awa.deferred_jobs child
-         WHERE child.job_id = ANY (p_ids) AND awa.is_behind_window(child.run_at)
-           FOR UPDATE SKIP LOCKED
+        SELECT child.job_id, awa.with_turn(child.job_id, child.attempt, child.metadata) AS metadata
+          FROM (SELECT waiting.job_id, waiting.attempt, waiting.metadata
+                  FROM awa.deferred_jobs waiting
+                 WHERE waiting.job_id = ANY (p_ids)
+                   AND awa.awaits_turn(waiting.parent_step, waiting.run_at)
+                 ORDER BY waiting.job_id FOR UPDATE SKIP LOCKED) child
     ), placed AS (
         INSERT INTO awa.workflow_places (job_id, workflow_id, step_id)
         SELECT locked.job_id, p_window.workflow_id, p_window.step_id FROM locked
         ON CONFLICT DO NOTHING
-    )
-    SELECT count(*) AS jobs, array_agg(locked.job_id) FILTER (WHERE locked.is_due) AS due,
-           array_agg(DISTINCT locked.queue) FILTER (WHERE locked.is_due) AS queues,
-           array_agg(locked.job_id)
-               FILTER (WHERE NOT locked.is_due OR locked.concurrency_key IS NOT NULL) AS staying,
-           array_agg(locked.job_id) FILTER (WHERE locked.has_journal) AS workflows
-      INTO admitted FROM locked;
-    -- The others get their time as they enter their lanes. Assigning the state fires the trigger
-    -- report_waiting for a restored workflow.
-    IF admitted.staying IS NOT NULL THEN
+    ), changed AS (
+        -- Assigning the state fires the trigger report_waiting for a restored workflow.
         UPDATE awa.deferred_jobs child
-           SET run_at = greatest(child.run_at - awa.window_delay(), now_), state = child.state
-         WHERE child.job_id = ANY (admitted.staying);
-    END IF;
+           SET run_at = greatest(awa.due_time(child.parent_step, child.run_at), now_),
+               metadata = locked.metadata, state = child.state
+          FROM locked WHERE child.job_id = locked.job_id AND child.job_id = ANY (p_ids)
+        RETURNING child.job_id, child.queue, child.run_at = now_ AS is_due,
+                  child.metadata ? '_awa_awaits' AS has_journal
+    )
+    SELECT count(*) AS jobs, array_agg(changed.job_id) FILTER (WHERE changed.is_due) AS due,
+           array_agg(DISTINCT changed.queue) FILTER (WHERE changed.is_due) AS queues,
+           array_agg(changed.job_id) FILTER (WHERE changed.has_journal) AS workflows
+      INTO admitted FROM changed;
     IF admitted.due IS NOT NULL THEN
         PERFORM awa.make_ready(own_txid, admitted.due);
         PERFORM awa.announce_jobs(queue_name) FROM unnest(admitted.queues) queue_name;
@@ -219,8 +211,10 @@ BEGIN
      WHERE chore.workflow_id = ANY (p_workflows) AND awa.is_behind_window(chore.due_at);
 END $$;
 
--- Returns the changes of awa.revive_jobs, in which the ended children of windows wait for a place.
--- index: the indexes of awa.window_of; both of workflow_places; deferred_jobs primary key
+-- Returns the changes of locked jobs, in which the children of windows wait for their turn if they
+-- had ended, or were waiting for it already.
+-- index: the indexes of awa.window_of and awa.hasten_chores; both of workflow_places; deferred_jobs
+--        primary key
 -- bound: the given rows, times the places for sequential jobs
 -- Three kinds of children take a place at once, even beyond the limit: one that an operator runs
 -- now, one that waits for a callback, and one behind which children with a place wait in strict
@@ -231,39 +225,56 @@ DECLARE
     workflows constant bigint[] := ARRAY(
         SELECT DISTINCT gather.workflow_id
           FROM unnest(p_changes) change, awa.window_of(change.job_id, change.parent_step) gather);
-    waiting bigint[];
+    children record;
 BEGIN
     IF workflows = '{}' THEN RETURN p_changes; END IF;
     PERFORM FROM awa.workflow_windows gather WHERE gather.workflow_id = ANY (workflows)
       ORDER BY gather.workflow_id, gather.step_id FOR UPDATE;
     INSERT INTO awa.workflow_inbox (workflow_id) SELECT unnest(workflows);
-    WITH children AS MATERIALIZED (
-        SELECT change.job_id, gather.workflow_id, gather.step_id,
-               change.source = 'finished' AND change.state <> 'waiting_external'
-               AND (change.concurrency_key IS NULL OR NOT EXISTS (
-                   SELECT FROM awa.workflow_places place CROSS JOIN LATERAL (
-                          SELECT FROM awa.deferred_jobs other
-                           WHERE other.job_id = place.job_id
-                             AND other.concurrency_key = change.concurrency_key
-                             AND awa.is_sequential(other.concurrency_key, other.metadata)
-                          OFFSET 0) other
-                    WHERE place.workflow_id = gather.workflow_id
-                      AND place.step_id = gather.step_id)) AS waits
-          FROM unnest(p_changes) change, awa.window_of(change.job_id, change.parent_step) gather
-         WHERE change.target <> 'finished' AND awa.is_behind_window(change.run_at) IS NOT TRUE
+    WITH placeless AS MATERIALIZED (
+        SELECT change.job_id, change.attempt, gather.workflow_id, gather.step_id,
+               coalesce(change.metadata, job.metadata) AS metadata,
+               CASE WHEN change.source = 'deferred' THEN NOT change.is_retry
+                    WHEN change.state = 'waiting_external' THEN false
+                    WHEN change.concurrency_key IS NULL
+                         OR change.attempt = 0 AND NOT job.metadata ? '_awa_turn' THEN true
+                    ELSE NOT EXISTS (
+                         SELECT FROM awa.workflow_places place CROSS JOIN LATERAL (
+                                SELECT FROM awa.deferred_jobs other
+                                 WHERE other.job_id = place.job_id
+                                   AND other.concurrency_key = change.concurrency_key
+                                   AND awa.is_sequential(other.concurrency_key, other.metadata)
+                                OFFSET 0) other
+                          WHERE place.workflow_id = gather.workflow_id
+                            AND place.step_id = gather.step_id) END AS waits
+          FROM unnest(p_changes) change
+         CROSS JOIN awa.window_of(change.job_id, change.parent_step) gather
+         CROSS JOIN LATERAL (
+               SELECT ended.metadata FROM awa.finished_jobs ended WHERE ended.job_id = change.job_id
+               UNION ALL
+               SELECT deferred.metadata FROM awa.deferred_jobs deferred
+                WHERE deferred.job_id = change.job_id
+                  AND awa.awaits_turn(deferred.parent_step, deferred.run_at) OFFSET 0) job
+         WHERE change.target <> 'finished'
     ), placed AS (
         INSERT INTO awa.workflow_places (job_id, workflow_id, step_id)
-        SELECT child.job_id, child.workflow_id, child.step_id FROM children child
+        SELECT child.job_id, child.workflow_id, child.step_id FROM placeless child
          WHERE NOT child.waits ON CONFLICT DO NOTHING
     )
-    SELECT ARRAY(SELECT child.job_id FROM children child WHERE child.waits) INTO waiting;
+    SELECT array_agg(child.job_id) FILTER (WHERE child.waits) AS waiting,
+           array_agg(child.job_id) FILTER (WHERE NOT child.waits) AS admitted,
+           jsonb_object_agg(child.job_id, jsonb_build_object(
+               'metadata', awa.with_turn(child.job_id, child.attempt, child.metadata)))
+               FILTER (WHERE NOT child.waits) AS turns
+      INTO children FROM placeless child;
+    PERFORM awa.hasten_chores(children.admitted);
     RETURN ARRAY(
-        SELECT CASE WHEN change.job_id IN (SELECT unnest(waiting))
-                    THEN jsonb_populate_record(change, jsonb_build_object(
-                        'target', 'deferred', 'state', 'scheduled', 'unknown_until', NULL,
-                        'run_at', awa.behind_window(change.run_at),
-                        'before', change.before || jsonb_build_object(
-                            'instead_of_run_at', awa.behind_window(change.run_at))))
-                    ELSE change END
-          FROM unnest(p_changes) change);
+        SELECT jsonb_populate_record(change, CASE
+                   WHEN change.job_id IN (SELECT unnest(children.waiting)) THEN jsonb_build_object(
+                       'target', 'deferred', 'state', 'scheduled', 'unknown_until', NULL,
+                       'run_at', awa.behind_window(due_at),
+                       'before', change.before || jsonb_build_object(
+                           'instead_of_run_at', due_at, 'awaits_turn', true))
+                   ELSE coalesce(children.turns -> change.job_id::text, '{}') END)
+          FROM unnest(p_changes) change, greatest(change.run_at, now()) due_at);
 END $$;

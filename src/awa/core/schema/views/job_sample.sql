@@ -130,7 +130,8 @@ LANGUAGE sql STABLE BEGIN ATOMIC
      WHERE s.dead IS NULL OR NOT r.lane_seq <@ s.dead
     UNION ALL
     SELECT d.job_id, d.kind, d.queue, d.state, d.priority, d.attempt, d.args,
-           coalesce(d.tags, '{}'), coalesce(d.errors, '[]'), d.run_at, d.created_at,
+           coalesce(d.tags, '{}'), coalesce(d.errors, '[]'), awa.due_time(d.parent_step, d.run_at),
+           d.created_at,
            CASE WHEN d.held_by IS NULL THEN d.deferred_at END,  -- a held job isn't late
            NULL AS finalized_at, NULL AS lane_id, NULL AS lane_seq, d.weight, d.weight = 1
       FROM (SELECT s AS state, awa.sample_share('awa.deferred_jobs', p_rows) AS share,

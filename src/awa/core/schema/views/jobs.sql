@@ -7,8 +7,8 @@ CREATE OR REPLACE VIEW awa.deferred_places (
     attempted_at, finalized_at, deadline_at, runtime_id, enqueue_shard, progress) AS
 SELECT d.job_id, d.kind, d.queue, d.state, d.priority, d.attempt, d.max_attempts, d.args,
        coalesce(d.tags, '{}'),
-       coalesce(d.metadata - '_awa_progress', '{}'), coalesce(d.errors, '[]'), d.run_at,
-       d.created_at, d.deferred_at,
+       awa.shown_metadata(d.parent_step, d.run_at, coalesce(d.metadata - '_awa_progress', '{}')),
+       coalesce(d.errors, '[]'), awa.due_time(d.parent_step, d.run_at), d.created_at, d.deferred_at,
        NULL::timestamptz, NULL::timestamptz, NULL::timestamptz, NULL::uuid,
        coalesce(d.route_shard, 0)::smallint, d.metadata -> '_awa_progress'
   FROM awa.deferred_jobs d;

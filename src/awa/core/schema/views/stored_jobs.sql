@@ -31,9 +31,10 @@ SELECT 'lanes' AS place, r.job_id AS id, r.kind,
   FROM awa.stored_lane_jobs r
 UNION ALL
 SELECT 'deferred', d.job_id, d.kind, d.queue, d.priority, d.state, d.attempt, d.args,
-       coalesce(d.tags, '{}'), awa.without_progress(d.metadata),
-       coalesce(d.errors, '[]'), d.run_at, d.created_at, NULL, NULL, d.unique_key,
-       d.concurrency_key, d.route_shard, NULL, NULL, false
+       coalesce(d.tags, '{}'),
+       awa.without_progress(awa.shown_metadata(d.parent_step, d.run_at, d.metadata)),
+       coalesce(d.errors, '[]'), awa.due_time(d.parent_step, d.run_at), d.created_at, NULL, NULL,
+       d.unique_key, d.concurrency_key, d.route_shard, NULL, NULL, false
   FROM awa.deferred_jobs d
 UNION ALL
 SELECT 'finished', f.job_id, f.kind, f.queue, f.priority, f.state, f.attempt, f.args,

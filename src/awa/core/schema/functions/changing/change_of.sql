@@ -23,9 +23,10 @@ LANGUAGE sql STABLE BEGIN ATOMIC
                           ORDER BY e.lane_seq OFFSET 0) r
     UNION ALL
     (SELECT d.job_id, 'deferred'::text, 0::smallint, d.ctid, NULL::int, NULL::bigint, d.state,
-            d.queue, d.priority, d.route_shard, d.attempt, d.max_attempts, d.created_at, d.run_at,
-            NULL::timestamptz, NULL::timestamptz, d.callback_id, d.unknown_until, d.metadata,
-            d.errors, d.unique_key, d.concurrency_key, d.parent_step
+            d.queue, d.priority, d.route_shard, d.attempt, d.max_attempts, d.created_at,
+            awa.due_time(d.parent_step, d.run_at), NULL::timestamptz, NULL::timestamptz,
+            d.callback_id, d.unknown_until, d.metadata, d.errors, d.unique_key, d.concurrency_key,
+            d.parent_step
        FROM awa.deferred_jobs d WHERE d.job_id = ANY (p_outside) ORDER BY d.job_id)
     UNION ALL
     (SELECT f.job_id, 'finished'::text, 0::smallint, f.ctid, NULL::int, NULL::bigint, f.state,

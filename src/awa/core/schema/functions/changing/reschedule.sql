@@ -21,11 +21,9 @@ DECLARE
 BEGIN
     SELECT array_agg(c) FILTER (WHERE n.why IS NULL) AS changes,
            array_agg(j.job_id) FILTER (WHERE n.why IS NOT NULL) AS ids,
-           array_agg(n.why) FILTER (WHERE n.why IS NOT NULL) AS whys INTO k
+           array_agg(n.why) FILTER (WHERE n.why IS NOT NULL) AS whys,
+           bool_or(j.parent_step IS NOT NULL) AS has_children INTO k
       FROM awa.locked_jobs(outside, p_lanes, p_seqs, p_slots) j
-     -- A child that waits for a place in its workflow's window goes on waiting for it.
-     CROSS JOIN LATERAL (SELECT CASE WHEN j.parent_step IS NOT NULL
-           THEN awa.window_delay_of(j.job_id, j.parent_step, j.run_at) END) w(delay)
      CROSS JOIN LATERAL (
            SELECT t.run_at,
                   CASE WHEN t.run_at <= now_ THEN 'available'
@@ -38,13 +36,13 @@ BEGIN
                             OR t.run_at <= now_ AND j.state = 'available' THEN 'noop' END AS why
              -- Clients can't read times after the year 9999.
              FROM (SELECT least('9999-12-29Z', coalesce(
-                       CASE WHEN p_run_at IS NULL OR w.delay IS NULL THEN p_run_at
-                            ELSE awa.behind_window(p_run_at) END,
+                       p_run_at,
                        greatest(CASE j.source WHEN 'deferred' THEN j.run_at END, p_start)
                            + make_interval(secs => p_shift_s))
                        + awa.spread(p_spread_s, p_done + width_bucket(j.job_id, in_order) - 1,
                                     p_total)) AS run_at OFFSET 0) t OFFSET 0) n
      CROSS JOIN LATERAL awa.change_of(j, n.state, n.run_at) c;
+    IF k.has_children THEN k.changes := awa.keep_to_windows(k.changes); END IF;
     RETURN QUERY SELECT * FROM awa.left_alone(k.ids, k.whys)
        UNION ALL SELECT * FROM awa.apply_changes(k.changes);
 END $$;

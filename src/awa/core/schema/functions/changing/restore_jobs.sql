@@ -55,8 +55,10 @@ RETURNS SETOF awa.job_change
 LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT c.*
       FROM (SELECT coalesce(p_before ->> 'state', j.state) AS state, p_before -> 'error' AS error,
-                   CASE WHEN p_before ? 'run_at' THEN (p_before ->> 'run_at')::timestamptz
-                        ELSE j.run_at END AS run_at, p_before ->> 'queue' AS queue,
+                   -- Release 2.0 has stored the sort keys of children among these values.
+                   awa.due_time(j.parent_step, CASE WHEN p_before ? 'run_at'
+                       THEN (p_before ->> 'run_at')::timestamptz ELSE j.run_at END) AS run_at,
+                   p_before ->> 'queue' AS queue,
                    (p_before ->> 'max_attempts')::int AS max_attempts OFFSET 0) b
      CROSS JOIN LATERAL (SELECT j.source = 'finished' AND b.error IS NULL
                                 AND b.state NOT IN ('failed', 'cancelled') AS is_retry,

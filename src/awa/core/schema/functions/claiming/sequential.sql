@@ -2,7 +2,8 @@
 -- "continue". The *line* of a concurrency key is its sequential jobs in deferred_jobs, in any
 -- state, and the failed ones that halt it. Only the job that is first in line is admitted, and only
 -- while the key has no other admitted job. The line is derived from the jobs' rows, so a job's new
--- row must be written before its permit is released.
+-- row must be written before its permit is released. A child in a window joins the line when it
+-- gets its first turn, and keeps that position.
 --
 -- A timeout, a deadline, a cancellation or a shutdown ends an attempt while its handler may go on.
 -- With or without this option, that handler keeps its permit until the worker has seen it stop.
@@ -15,6 +16,20 @@ CREATE OR REPLACE FUNCTION awa.halts_key(p_key text, p_state text, p_metadata js
 LANGUAGE sql IMMUTABLE
     RETURN p_key IS NOT NULL AND p_state = 'failed' AND p_metadata -> '_awa_sequential' = 'true';
 
+-- Returns a job's position in its line: its id, or the number that awa.with_turn has drawn.
+CREATE OR REPLACE FUNCTION awa.line_position(p_id bigint, p_metadata jsonb) RETURNS numeric
+LANGUAGE sql IMMUTABLE
+    RETURN CASE WHEN jsonb_typeof(p_metadata #> '{_awa_turn,position}') = 'number'
+                THEN (p_metadata #> '{_awa_turn,position}')::numeric ELSE p_id END;
+
+-- The deferred jobs of all lines.
+-- index: deferred_jobs_in_line
+CREATE OR REPLACE VIEW awa.jobs_in_line AS
+SELECT d.job_id, d.concurrency_key, d.has_turn, awa.line_position(d.job_id, d.metadata) AS position
+  FROM awa.deferred_jobs d
+ WHERE awa.is_sequential(d.concurrency_key, d.metadata)
+   AND (NOT awa.awaits_turn(d.parent_step, d.run_at) OR d.attempt > 0 OR d.metadata ? '_awa_turn');
+
 -- Raises an error for sequential jobs whose other options contradict the order.
 CREATE OR REPLACE FUNCTION awa.check_sequential(o awa.job_options, p_now timestamptz) RETURNS void
 LANGUAGE plpgsql IMMUTABLE AS $$
@@ -25,8 +40,7 @@ BEGIN
     ELSIF o.concurrency_limit <> 1 THEN
         RAISE EXCEPTION 'a sequential job requires the concurrency_limit 1, got %',
             o.concurrency_limit USING ERRCODE = '22023';
-    -- A child beyond the limit of a gather is due later still: see workflows/sql/windows.sql.
-    ELSIF o.run_at > p_now AND o.run_at < '9000-01-01Z' THEN
+    ELSIF o.run_at > p_now THEN
         RAISE EXCEPTION 'a sequential job can''t be delayed, because all later jobs of its key '
             'would wait too' USING ERRCODE = '22023';
     END IF;
@@ -34,8 +48,8 @@ END $$;
 
 -- Returns the job that a key must admit next, or null if it has no line. That can be an older
 -- parked job which isn't sequential, for example because its task has only just got the option.
--- index: deferred_jobs_sequential, finished_jobs_halting, deferred_jobs_parked
--- bound: six rows
+-- index: deferred_jobs_in_line, finished_jobs_halting, deferred_jobs_parked
+-- bound: six rows, and the parked children of windows
 -- Until a migration has built the indexes, sequential jobs wait, so that other keys scan no table.
 -- With `=` instead of BETWEEN, the primary keys would have the right order too.
 CREATE OR REPLACE FUNCTION awa.first_in_line(p_key text) RETURNS bigint
@@ -44,17 +58,22 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_sor
 BEGIN
     RETURN (
         SELECT CASE WHEN w.has_turn THEN w.job_id
-                    WHEN coalesce(w.job_id, h.job_id) IS NOT NULL THEN least(w.job_id, h.job_id, (
-                         SELECT min((SELECT d.job_id FROM awa.parked_jobs d
-                                      WHERE d.concurrency_key = p_key AND d.priority BETWEEN p AND p
-                                      ORDER BY d.priority, d.job_id LIMIT 1))
-                           FROM generate_series(1, 4) p)) END
+                    WHEN coalesce(w.job_id, h.job_id) IS NOT NULL THEN coalesce(
+                         (SELECT min((SELECT d.job_id FROM awa.parked_jobs d
+                                       WHERE d.concurrency_key = p_key
+                                         AND d.priority BETWEEN p AND p AND NOT d.is_sequential
+                                         AND d.job_id < least(w.position, h.position,
+                                                              9e18)::bigint
+                                       ORDER BY d.priority, d.job_id LIMIT 1))
+                            FROM generate_series(1, 4) p),
+                         CASE WHEN h.position < w.position THEN h.job_id END,
+                         w.job_id, h.job_id) END
           FROM pg_index i
-          LEFT JOIN (SELECT d.job_id, d.has_turn FROM awa.deferred_jobs d
+          LEFT JOIN (SELECT d.job_id, d.has_turn, d.position FROM awa.jobs_in_line d
                       WHERE d.concurrency_key = p_key
-                        AND awa.is_sequential(d.concurrency_key, d.metadata)
-                      ORDER BY d.has_turn NULLS LAST, d.job_id LIMIT 1) w ON true
-          LEFT JOIN (SELECT f.job_id FROM awa.finished_jobs f
+                      ORDER BY d.has_turn NULLS LAST, d.position LIMIT 1) w ON true
+          LEFT JOIN (SELECT f.job_id, awa.line_position(f.job_id, f.metadata) AS position
+                       FROM awa.finished_jobs f
                       WHERE f.concurrency_key BETWEEN p_key AND p_key
                         AND awa.halts_key(f.concurrency_key, f.state, f.metadata)
                       ORDER BY f.concurrency_key, f.job_id LIMIT 1) h ON true
@@ -214,25 +233,24 @@ BEGIN
 END $$;
 
 -- Counts the jobs of a key that will run without an earlier job, if these jobs leave its line.
--- index: deferred_jobs_sequential, finished_jobs_halting
+-- index: deferred_jobs_in_line, finished_jobs_halting
 -- bound: the line
 CREATE OR REPLACE FUNCTION awa.released_by(p_key text, p_ids bigint[]) RETURNS bigint
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     leaving constant int8multirange := (SELECT range_agg(int8range(i, i + 1)) FROM unnest(p_ids) i);
-    first_gap bigint := 0;
+    first_gap numeric := 0;
 BEGIN
     IF (awa.current_of_key(p_key) <@ leaving) IS NOT TRUE THEN
-        SELECT min(l.job_id + 0) INTO first_gap  -- not by the primary keys
-          FROM (SELECT d.job_id FROM awa.deferred_jobs d WHERE d.concurrency_key = p_key
-                   AND awa.is_sequential(d.concurrency_key, d.metadata)
+        SELECT min(l.position) INTO first_gap
+          FROM (SELECT d.job_id, d.position FROM awa.jobs_in_line d WHERE d.concurrency_key = p_key
                 UNION ALL
-                SELECT f.job_id FROM awa.finished_jobs f WHERE f.concurrency_key = p_key
+                SELECT f.job_id, awa.line_position(f.job_id, f.metadata) FROM awa.finished_jobs f
+                 WHERE f.concurrency_key = p_key
                    AND awa.halts_key(f.concurrency_key, f.state, f.metadata)) l
          WHERE l.job_id <@ leaving;
     END IF;
-    RETURN (SELECT count(*) FROM awa.deferred_jobs d
-             WHERE d.concurrency_key = p_key AND awa.is_sequential(d.concurrency_key, d.metadata)
-               AND NOT d.job_id <@ leaving AND d.job_id + 0 > first_gap
+    RETURN (SELECT count(*) FROM awa.jobs_in_line d
+             WHERE d.concurrency_key = p_key AND NOT d.job_id <@ leaving AND d.position > first_gap
                AND d.has_turn IS NOT TRUE);
 END $$;

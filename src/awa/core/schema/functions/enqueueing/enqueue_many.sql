@@ -108,7 +108,8 @@ BEGIN
               ORDER BY o.queue) k;
     IF EXISTS (SELECT FROM unnest(p_options) o WHERE o.concurrency_key IS NOT NULL) THEN
         PERFORM awa.check_sequential(o, p_started) FROM unnest(p_options) o
-          WHERE awa.is_sequential(o.concurrency_key, o.metadata);
+          WHERE awa.is_sequential(o.concurrency_key, o.metadata)
+            AND awa.awaits_turn(p_parent_steps[1], o.run_at) IS NOT TRUE;
         PERFORM awa.pause_point('enqueue.before_admission');
         PERFORM awa.admit(p_txid, ARRAY(SELECT o.concurrency_key FROM unnest(p_options) o
                                          WHERE (o.run_at > p_started) IS NOT TRUE));

@@ -22,13 +22,22 @@ EXCEPTION WHEN data_exception THEN  -- the worker fails such a job, and names th
     RETURN NULL;
 END $$;
 
+-- Returns the time from which a relative limit counts: a job's enqueue, or the turn of a child in a
+-- window. Null while the child waits for its turn.
+CREATE OR REPLACE FUNCTION awa.expiry_start(p_metadata jsonb, p_created_at timestamptz)
+RETURNS timestamptz
+LANGUAGE sql STABLE
+    RETURN CASE WHEN p_metadata ? '_awa_turn' THEN awa.iso_time(p_metadata #>> '{_awa_turn,at}')
+                ELSE p_created_at END;
+
 -- Returns whether it is too late to start a job at this time.
 CREATE OR REPLACE FUNCTION awa.is_expired(p_metadata jsonb, p_created_at timestamptz,
                                           p_at timestamptz) RETURNS boolean
 LANGUAGE sql STABLE
     RETURN CASE jsonb_typeof(p_metadata -> '_awa_expires')
            WHEN 'number' THEN (p_metadata -> '_awa_expires')::numeric
-                              <= extract(epoch FROM p_at) - extract(epoch FROM p_created_at)
+                              <= extract(epoch FROM p_at)
+                                 - extract(epoch FROM awa.expiry_start(p_metadata, p_created_at))
            WHEN 'string' THEN awa.iso_time(p_metadata ->> '_awa_expires') <= p_at END IS TRUE
        AND NOT awa.outlives_expiry(p_metadata);
 

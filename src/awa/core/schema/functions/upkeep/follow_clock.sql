@@ -28,6 +28,7 @@ BEGIN
       FROM (SELECT j.job_id FROM (SELECT k.job_id, k.state, k.attempt, k.deferred_at
                                     FROM awa.deferred_jobs k
                                    WHERE k.state IN ('scheduled', 'retryable') AND k.run_at > now_
+                                     AND k.run_at < '9000-01-01Z'  -- see awa.awaits_turn
                                    ORDER BY k.run_at DESC, k.job_id DESC LIMIT 1000) j
              WHERE j.deferred_at > latest AND (j.state = 'retryable' OR j.attempt > 0)) j
      WHERE d.job_id = j.job_id AND d.deferred_at > latest
