@@ -70,7 +70,8 @@ class Settings:
     `Settings(…)` ignores the environment. Use `Settings.from_env(…)` to override only some of it.
 
     The database stores the retention periods that a worker or a maintenance process sets. A process
-    that leaves one of them out uses the stored period.
+    that leaves one of them out uses the stored period. A period is shortened only when all
+    processes with maintenance set it.
 
     Raises:
         ValidationError: If a value is invalid.

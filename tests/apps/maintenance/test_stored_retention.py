@@ -8,8 +8,11 @@ import pytest
 
 import awa
 from awa.apps.maintenance.maintenance import maintenance_tasks
+from awa.core.engine.inserting.task_keys import declare_tasks
 from awa.core.engine.maintaining import retention
 from awa.core.engine.working import runtimes
+from awa.core.tasks.task import Tasks
+from awa.monitoring.diagnosing.diagnosis import examine
 from awa.workflows.maintenance_tasks import do_chores
 from tests.fixtures.maintenance_tasks import maintenance_task
 
@@ -17,15 +20,21 @@ HOUR_S, DAY_S = 3600, 86_400
 PERIODS = pytest.mark.parametrize("period", retention.SETTINGS)
 
 
-async def start(conn, **settings):
+async def start(conn, *, role="maintenance", app="shop", kind=None, **settings):
     runtime_id = uuid4()
-    await runtimes.register(conn, runtime_id, ["maintenance"], {})
+    await runtimes.register(conn, runtime_id, [role], {}, app=app)
+    if kind is not None:
+        await declare_tasks(conn, runtime_id, [Tasks().add(dict, print, kind=kind)])
     await retention.declare(conn, runtime_id, awa.Settings(**settings))
     return runtime_id
 
 
 async def kept_s(conn, period):
     return getattr(await retention.in_force(conn), period)
+
+
+async def disputes(conn):
+    return [one.detail for one in await examine(conn) if one.code == "retention_disputed"]
 
 
 async def pass_time(conn, interval):
@@ -48,7 +57,7 @@ async def test_period_changes_only_when_a_process_sets_it(conn, period):
     assert await kept_s(conn, period) == default * unit_s
     await runtimes.stop(conn, await start(conn, **{setting: 9000}))
     await conn.execute("DELETE FROM awa.runtimes")
-    await start(conn)
+    await runtimes.stop(conn, await start(conn))
     assert await kept_s(conn, period) == 9000 * unit_s
     await start(conn, **{setting: default})
     assert await kept_s(conn, period) == default * unit_s
@@ -70,6 +79,60 @@ async def test_longer_period_wins_until_its_process_has_been_gone_for_a_while(co
     assert await kept_s(conn, "failed") == 9000 * HOUR_S, "it may only be restarting"
     await pass_time(conn, timedelta(minutes=11))
     assert await kept_s(conn, "failed") == HOUR_S
+
+
+@PERIODS
+@pytest.mark.parametrize("role", ["worker", "maintenance"])
+async def test_one_process_can_lengthen_a_period_but_not_shorten_it(conn, period, role):
+    setting, unit_s = retention.SETTINGS[period]
+    await start(conn)
+    default_s = await kept_s(conn, period)
+    await start(conn, role=role, app="crawler", **{setting: 0.01})
+    assert await kept_s(conn, period) == default_s
+    await start(conn, role=role, app="archive", **{setting: 9000})
+    assert await kept_s(conn, period) == 9000 * unit_s
+
+
+async def test_doctor_names_both_sides_while_they_disagree(conn):
+    crawler = await start(conn, role="worker", app="crawler", failed_retention_hours=1)
+    assert await kept_s(conn, "failed") == 30 * DAY_S
+    assert "no running process has maintenance" in (await disputes(conn))[0]
+    await start(conn)
+    (detail,) = await disputes(conn)
+    assert "of crawler sets 1" in detail
+    assert "of shop has maintenance, and doesn't set it" in detail
+    await runtimes.stop(conn, crawler)
+    assert await disputes(conn) == []
+
+
+async def test_rolling_deploy_shortens_a_period_when_the_last_old_process_stops(conn):
+    await start(conn, role="worker")  # without maintenance, it has to set a period to have a say
+    old = [await start(conn, kind="invoice") for _ in range(2)]
+    await start(conn, kind="invoice", failed_retention_hours=1)
+    for runtime_id in old:
+        assert await kept_s(conn, "failed") == 30 * DAY_S
+        await runtimes.stop(conn, runtime_id)
+    assert await disputes(conn) == []
+    assert await kept_s(conn, "failed") == HOUR_S
+
+
+@pytest.mark.parametrize("other", [{"app": "crawler"}, {"kind": "crawl"}])
+@pytest.mark.parametrize("own", [{}, {"failed_retention_hours": 720}])
+async def test_other_application_cannot_shorten_a_period_during_a_restart(conn, own, other):
+    await runtimes.stop(conn, await start(conn, kind="invoice", **own))
+    await start(conn, failed_retention_hours=1, **other)
+    assert await kept_s(conn, "failed") == 30 * DAY_S
+    assert "may be restarting" in (await disputes(conn))[0]
+    await pass_time(conn, timedelta(minutes=11))
+    assert await kept_s(conn, "failed") == HOUR_S
+
+
+async def test_stopped_process_does_not_shorten_a_period_later(conn):
+    shop = await start(conn)
+    await runtimes.stop(conn, await start(conn, failed_retention_hours=1))
+    await runtimes.stop(conn, shop)
+    await conn.execute("DELETE FROM awa.runtimes WHERE id = %s", [shop])
+    assert await kept_s(conn, "failed") == 30 * DAY_S
 
 
 async def test_leader_without_the_setting_keeps_failed_jobs_as_stored(world, client):

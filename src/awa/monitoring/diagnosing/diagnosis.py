@@ -23,6 +23,7 @@ from awa.monitoring.diagnosing import (
     halt_findings,
     interruption_findings,
     queue_findings,
+    retention_findings,
     retry_findings,
     schedule_findings,
     space_findings,
@@ -142,6 +143,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
         "ring": Query("monitoring/ring", {}, only),
         "is_ring_late": Query("monitoring/is_ring_late", {}, bool),
         "overdue": space_findings.overdue_query(),
+        "retention": retention_findings.query(),
         "transaction": Query("monitoring/oldest_transaction", {}, first),
     }
 
@@ -191,6 +193,7 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
         *_standby(facts["standby"]),
         *_ring(facts["ring"], is_late=facts["is_ring_late"]),
         *space_findings.about_overdue(facts),
+        *retention_findings.about_disputes(facts["retention"]),
     ]
     return by_severity([*found, *queue_findings.all_clear(facts, found)])
 

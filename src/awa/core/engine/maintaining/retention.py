@@ -43,7 +43,7 @@ class Retention(NamedTuple):
 
 
 async def declare(conn: Connection, runtime_id: UUID, settings: Settings) -> None:
-    """Store the periods that a runtime sets, unless another one sets longer periods."""
+    """Store the periods that a runtime sets, unless other processes need longer ones."""
     own_s = {
         period: value * unit_s
         for period, (setting, unit_s) in SETTINGS.items()
@@ -55,9 +55,9 @@ async def declare(conn: Connection, runtime_id: UUID, settings: Settings) -> Non
     for period, keep_s in (await in_force(conn))._asdict().items():
         if keep_s > own_s.get(period, keep_s):
             log.warning(
-                "%s stays at %s while another process sets that; if this isn't a deploy, set the "
-                "same value everywhere",
-                _variable(period),
+                "%s stays at %s until every process with maintenance sets a shorter period, and no "
+                "other process a longer one; if this isn't a deploy, see `awa doctor`",
+                variable(period),
                 format_span(keep_s),
             )
 
@@ -67,7 +67,7 @@ async def in_force(conn: Connection) -> Retention:
     rows = await run.tuples(conn, "awa.follow_retention")
     for period, age_s, has_changed in rows:
         if has_changed:
-            log.info("the database now has %s at %s", _variable(period), format_span(age_s))
+            log.info("the database now has %s at %s", variable(period), format_span(age_s))
     return Retention(**{period: age_s for period, age_s, _ in rows})
 
 
@@ -84,5 +84,6 @@ class WithRetention:
         return await self.task_for(self.latest)(conn, now=now)
 
 
-def _variable(period: str) -> str:
+def variable(period: str) -> str:
+    """Return the environment variable that sets a period."""
     return f"AWA_{SETTINGS[period][0].upper()}"

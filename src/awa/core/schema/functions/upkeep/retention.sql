@@ -38,27 +38,70 @@ LANGUAGE sql STABLE
                           WHERE runtime.retention IS NULL AND 'maintenance' = ANY (runtime.roles))
         THEN awa.retention_s(p_name) ELSE 36500 * 86400::float8 END;
 
+-- Returns whether two versions of tasks may belong to one program: they have a kind in common, or
+-- one has no tasks (null).
+-- index: seq scan of task_declarations, a small table
+CREATE OR REPLACE FUNCTION awa.are_related_versions(p_one text, p_other text) RETURNS boolean
+LANGUAGE sql STABLE
+    RETURN (p_one = p_other) IS NOT FALSE OR EXISTS (
+        SELECT FROM awa.task_declarations one JOIN awa.task_declarations other USING (kind)
+         WHERE one.version = p_one AND other.version = p_other);
+
+-- Returns the processes that have a say in each period that one of them sets: those that set it,
+-- and those with maintenance, whose keep_s is null if they don't. Equal processes share a row.
+-- index: runtimes_unsettled, runtimes_ended
+-- A process that has stopped may only be restarting, so it counts for ten more minutes. That ends
+-- when a successor, a process of the same application, sets the period. If the stopped process has
+-- set it too, the successor must have started since.
+CREATE OR REPLACE FUNCTION awa.retention_requests()
+RETURNS TABLE (period text, keep_s float8, is_alive boolean, has_maintenance boolean, app text,
+               example text)
+LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+#variable_conflict use_column
+BEGIN
+    RETURN QUERY
+    WITH processes AS MATERIALIZED (
+        SELECT r.app, r.task_version, r.retention, r.state = 'alive' AS is_alive,
+               'maintenance' = ANY (r.roles) AS has_maintenance, max(r.started_at) AS started_at,
+               max(r.heartbeat_at) AS heartbeat_at, min(r.host || ':' || r.pid) AS example
+          FROM awa.runtimes r WHERE r.state = 'alive' OR r.ended_at >= now() - interval '10 minutes'
+         GROUP BY 1, 2, 3, 4, 5
+    ), periods AS (
+        SELECT DISTINCT jsonb_object_keys(process.retention) AS name FROM processes process
+    )
+    SELECT period.name, own.keep_s, process.is_alive, process.has_maintenance, process.app,
+           process.example
+      FROM periods period CROSS JOIN processes process
+     CROSS JOIN LATERAL (SELECT (process.retention -> period.name)::float8) own(keep_s)
+     WHERE (own.keep_s IS NOT NULL OR process.has_maintenance)
+       AND (process.is_alive OR NOT EXISTS (
+            SELECT FROM processes successor
+             WHERE successor.retention ? period.name
+               AND successor.app IS NOT DISTINCT FROM process.app
+               AND awa.are_related_versions(successor.task_version, process.task_version)
+               AND (successor.started_at > process.heartbeat_at
+                    OR successor.is_alive AND own.keep_s IS NULL)));
+END $$;
+
 -- Stores the periods that processes set, and returns awa.deletion_age_s for each period.
--- index: as awa.runtimes_since
--- A deletion can't be undone, so the longest period wins. A process that has stopped may only be
--- restarting. It counts for ten more minutes, unless one that sets the period has started since.
+-- index: as awa.retention_requests
+-- A deletion can't be undone. So the longest period wins, and it replaces a longer stored one only
+-- if all processes with maintenance set the period, and one of them is alive.
 CREATE OR REPLACE FUNCTION awa.follow_retention()
 RETURNS TABLE (period text, age_s float8, has_changed boolean)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     changed text[];
 BEGIN
-    WITH reported AS (
-        SELECT setting.key AS name, setting.value::float8 AS keep_s, runtime.is_alive,
-               runtime.heartbeat_at,
-               max(runtime.started_at) OVER (PARTITION BY setting.key) AS latest_start
-          FROM awa.runtimes_since(now() - interval '10 minutes') runtime,
-               jsonb_each(runtime.retention) setting
+    WITH agreed AS (
+        SELECT request.period, max(request.keep_s) AS keep_s FROM awa.retention_requests() request
+         GROUP BY request.period
+        HAVING max(request.keep_s) >= awa.retention_s(request.period)
+            OR bool_and(request.keep_s IS NOT NULL)
+           AND bool_or(request.is_alive AND request.has_maintenance)
     ), written AS (
         INSERT INTO awa.retention AS target (name, keep_s)
-        SELECT reported.name, max(reported.keep_s) FROM reported
-         WHERE reported.is_alive OR reported.heartbeat_at >= reported.latest_start
-         GROUP BY reported.name
+        SELECT agreed.period, agreed.keep_s FROM agreed
         -- An unchanged row isn't locked, and the order prevents deadlocks.
         EXCEPT SELECT stored.name, stored.keep_s FROM awa.retention stored ORDER BY 1
         ON CONFLICT (name) DO UPDATE SET keep_s = excluded.keep_s

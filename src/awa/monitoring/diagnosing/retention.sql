@@ -1,0 +1,20 @@
+-- name: disputed_retention
+-- Returns the periods that a live process wants shorter than they are, each with that process and
+-- with one that is in its way. That is null if no live process has maintenance.
+-- index: as awa.retention_requests
+WITH requests AS MATERIALIZED (
+    SELECT * FROM awa.retention_requests()
+)
+SELECT DISTINCT ON (shorter.period)
+       shorter.period, awa.retention_s(shorter.period) AS in_force_s, shorter.keep_s, shorter.app,
+       shorter.example, other.keep_s AS other_keep_s, other.app AS other_app,
+       other.example AS other_example, other.is_alive AS is_other_alive
+  FROM requests shorter
+  LEFT JOIN requests other
+    ON other.period = shorter.period AND (other.keep_s <= shorter.keep_s) IS NOT TRUE
+ WHERE shorter.is_alive AND shorter.keep_s < awa.retention_s(shorter.period)
+   -- Otherwise, the leader is about to shorten the period.
+   AND (other.period IS NOT NULL
+        OR NOT EXISTS (SELECT FROM requests r WHERE r.is_alive AND r.has_maintenance))
+ ORDER BY shorter.period, shorter.keep_s, other.is_alive DESC, other.keep_s DESC, shorter.example,
+          other.example
