@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
 from time import monotonic
 from typing import Any, Final
+from uuid import UUID
 
 from awa.apps.client.client import RunMethods
 from awa.apps.maintenance.maintenance import Maintenance
@@ -104,18 +105,36 @@ class Node:
             if "worker" in self.roles:
                 app = self._client.app
                 schedules = self._client.schedules.values()
-                self._declared[:] = await declarations.declare(conn, app, schedules)
+                async with conn.transaction():
+                    self._declared[:] = await declarations.declare(conn, app, schedules)
+                    await self._refuse_namesakes(conn)
                 declared_rules = self._client.declared_rules.values()
                 self._declared += await rules.declare(conn, app, declared_rules)
         await self.worker.start()
         if self._declared:
             try:
+                async with connection(self.worker.pool) as conn:  # both may have started at once
+                    await self._refuse_namesakes(conn, self.worker.runtime_id)
                 await self._update_schedules(lambda conn: declarations.joined(conn, self._declared))
+            except AwaError:  # the worker may have claimed jobs already
+                await self.shutdown(self._client.settings.shutdown_timeout_s)
+                raise
             except BaseException:  # a start that is cancelled must leave no worker behind
                 await self.worker.shutdown(0.0)
                 raise
         run = kept_alive("maintenance", self._maintain)
         self._maintenance = asyncio.create_task(run, name="awa maintenance")
+
+    async def _refuse_namesakes(self, conn: Connection, runtime_id: UUID | None = None) -> None:
+        await declarations.refuse_namesakes(
+            conn,
+            self._client.app,
+            self._declared,
+            kinds=[task.kind for task in self._client.tasks.published()],
+            queues=self.worker.queues,
+            stale_s=self._client.settings.stale_after_s,
+            runtime_id=runtime_id,
+        )
 
     def _add_maintenance(self) -> None:
         """Take on the role maintenance, without disturbing the worker."""

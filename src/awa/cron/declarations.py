@@ -8,10 +8,11 @@ from datetime import datetime
 from hashlib import sha256
 from json import dumps
 from typing import Any, Final
+from uuid import UUID
 
 from psycopg.types.json import Jsonb
 
-from awa.core.checks import QUEUE_NAME_MAX_CHARS
+from awa.core.checks import APP_DEFAULT, QUEUE_NAME_MAX_CHARS
 from awa.core.db import run
 from awa.core.db.errors import Failure, classify
 from awa.core.db.run import Connection, Row
@@ -73,6 +74,41 @@ async def declare(conn: Connection, app: str, schedules: Iterable[Schedule]) -> 
                 )
             entries += [name, f"{name}\t{params['version']}"]
     return entries
+
+
+async def refuse_namesakes(
+    conn: Connection,
+    app: str,
+    entries: list[str],
+    *,
+    kinds: Iterable[str],
+    queues: Iterable[str],
+    stale_s: float,
+    runtime_id: UUID | None = None,
+) -> None:
+    """Raise Conflict if a starting worker would replace the schedule of another application.
+
+    Programs that give the same `app` have said that they are versions of one application. Once the
+    worker has a `runtime_id`, only workers that have registered before it count.
+    """
+    if app != APP_DEFAULT or not entries:
+        return
+    params: dict[str, Any] = {
+        "app": app,
+        "entries": entries,
+        "kinds": list(kinds),
+        "queues": list(queues),
+    }
+    params |= {"stale_s": stale_s, "runtime": runtime_id}
+    if (other := await run.row(conn, "cron/foreign_namesake", params)) is not None:
+        raise Conflict(
+            f"the running worker {other['host']}:{other['pid']} has declared a schedule "
+            f"{other['name']!r} for the kind {other['kind']}, and has no kind and no queue in "
+            "common with this worker, so only one of the two schedules would run",
+            hint='if it is another application, name this one, as in awa.AsyncClient(app="blog"); '
+            "if it is an older version, stop it first, or give the renamed task its old kind in "
+            "`aliases`",
+        )
 
 
 def columns_of(schedule: Schedule) -> dict[str, Any]:

@@ -156,6 +156,32 @@ UPDATE awa.cron_jobs c
 RETURNING c.name
 
 
+-- name: foreign_namesake
+-- Returns a schedule of a starting worker that an unrelated live worker of the same app declares
+-- too. Workers are unrelated if they have no kind and no queue in common.
+-- index: cron_declarations primary key; seq scan of runtimes, a small table
+-- params: the starting worker's app, entries (see awa.live_schedules), kinds, queues and runtime
+--         (null: it hasn't registered yet); stale_s
+-- The kind of the schedule counts as the worker's, even if the worker lacks its task. Without a
+-- leader, the row of a crashed worker stays alive, so only a recent heartbeat counts.
+SELECT own.name, other.host, other.pid, theirs.options ->> 'kind' AS kind
+  FROM awa.cron_declarations own
+  JOIN awa.cron_declarations theirs USING (name, app)
+  JOIN awa.runtimes other
+    ON other.app = own.app AND theirs.name || E'\t' || theirs.version = ANY (other.schedules)
+ WHERE own.app = %(app)s AND own.name || E'\t' || own.version = ANY (%(entries)s::text[])
+   AND own.version <> theirs.version
+   AND other.state = 'alive' AND NOT other.stopping
+   AND other.heartbeat_at > now() - make_interval(secs => %(stale_s)s)
+   AND other.started_at < coalesce(
+       (SELECT r.started_at FROM awa.runtimes r WHERE r.id = %(runtime)s::uuid), 'infinity')
+   AND other.kinds IS NOT NULL
+   AND NOT (other.kinds || (theirs.options ->> 'kind'))
+           && (%(kinds)s::text[] || (own.options ->> 'kind'))
+   AND NOT other.queues ?| %(queues)s::text[]
+ ORDER BY own.name LIMIT 1
+
+
 -- name: retire
 -- Retires schedules that no program declares any more, and restores those that one declares again.
 -- index: cron_jobs_declared; seq scan of runtimes, a small table
