@@ -95,7 +95,8 @@ class CronMethods(ClientBase):
 
         Raises:
             ValidationError: If an argument is invalid.
-            Conflict: If this client already declares a schedule with this name.
+            Conflict: If this client has been started, or already declares a schedule with this
+                name.
 
         Example:
             >>> client.periodic(
@@ -122,7 +123,7 @@ class CronMethods(ClientBase):
             )
         for pitfall in schedule.pitfalls():
             warn(UserWarning(f"the schedule {name!r} ({cron_expr}): {pitfall}"))
-        self._warn_if_started(f"the schedule {name!r}")
+        self._refuse_if_started(f"the schedule {name!r}")
         self.schedules[name] = self._with_published(schedule, job_args, options)
 
     def _with_published(self, schedule: Schedule, args: object, options: JobOptions) -> Schedule:

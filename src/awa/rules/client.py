@@ -69,7 +69,7 @@ class RuleMethods(ClientBase):
         Raises:
             ValidationError: If an argument is invalid, or the filter is empty without `allow_all`.
                 Also if the search has a relative time, such as `age:>1h`.
-            Conflict: If this client already declares a rule with this name.
+            Conflict: If this client has been started, or already declares a rule with this name.
 
         Example:
             >>> client.declare_rule("payments", "breaker", {}, {"kind": "charge"})
@@ -88,7 +88,7 @@ class RuleMethods(ClientBase):
             raise Conflict(
                 f"there is a rule {name!r} already", hint="give one of them another name"
             )
-        self._warn_if_started(f"the rule {name!r}")
+        self._refuse_if_started(f"the rule {name!r}")
         self.declared_rules[name] = declaration
 
     async def preview_rule(

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, Self
 
 from awa.core import lazy, logs
 from awa.core.checks import APP_DEFAULT, check_queue
+from awa.core.errors import Conflict
 from awa.core.fleet.gather import Databases, as_only
-from awa.core.logs import Log
 from awa.core.options import check_options, check_task_timeout
 from awa.core.outcome import Backoff, check_backoff
 from awa.core.tasks.task import Event, Hook, Tasks, UnknownArgs, check_unknown_args
@@ -35,8 +35,6 @@ else:
     Pool = lazy.hint("awa.core.db.pool", "Pool")
     Url = lazy.hint("awa.core.db.pool", "Url")
     Settings = lazy.hint("awa.core.settings", "Settings")
-
-log = Log("awa.node")
 
 
 class ClientBase:
@@ -181,11 +179,12 @@ class ClientBase:
         """
         return self._connector.connection()
 
-    def _warn_if_started(self, declaration: str) -> None:
-        """Warn that a declaration comes too late for the running worker."""
-        if self._connector.worker_loop is not None:
-            log.warning(
-                "%s has no effect until the next start; declare it before start()", declaration
+    def _refuse_if_started(self, declaration: str) -> None:
+        """Raise Conflict for a declaration that a worker reads only when it starts."""
+        if self.tasks.started_clients:
+            raise Conflict(
+                f"{declaration} would have no effect, because the client has already been started",
+                hint="declare it before start(), in a module that is imported by then",
             )
 
     def _reopen(self) -> None:

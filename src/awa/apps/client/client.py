@@ -127,8 +127,7 @@ class RunMethods(ScheduleMethods, RuleMethods):
             ...     print(f"Job {event.job.id} failed: {event.exception}")
         """
         checked_event = check_member(event, "event", Event)
-        if self._node is not None:
-            raise Conflict("register hooks before starting the client")
+        self._refuse_if_started("a hook")
 
         def register(hook: H) -> H:
             if not callable(hook):
@@ -153,8 +152,7 @@ class RunMethods(ScheduleMethods, RuleMethods):
             ValidationError: If the function requires arguments or has no `yield`.
             Conflict: If the client has already been started.
         """
-        if self._node is not None:
-            raise Conflict("register lifespans before starting the client")
+        self._refuse_if_started("a lifespan")
         self.tasks.add_lifespan(function)
         return function
 
@@ -200,7 +198,8 @@ class RunMethods(ScheduleMethods, RuleMethods):
             ValidationError: If a queue or role is invalid.
             SchemaNotMigrated: If the schema is missing or incompatible.
             DatabaseError: If the database is unreachable.
-            Conflict: If the client has already been started.
+            Conflict: If the client has already been started, or another application without an
+                `app` has a schedule of the same name.
 
         Example:
             >>> @client.task(queue="email")
@@ -223,11 +222,13 @@ class RunMethods(ScheduleMethods, RuleMethods):
             )
         await self.open()
         self._node = node
+        self.tasks.started_clients.add(self)
         self._connector.worker_loop = asyncio.get_running_loop()
         try:
             await node.start()
         except BaseException:
             self._node = self._connector.worker_loop = None
+            self.tasks.started_clients.discard(self)
             raise
 
     async def shutdown(self, timeout: float | timedelta | None = None) -> int:  # noqa: ASYNC109
@@ -251,6 +252,7 @@ class RunMethods(ScheduleMethods, RuleMethods):
         timeout = in_seconds(timeout)
         node = self._node
         self._node = None
+        self.tasks.started_clients.discard(self)
         if node is None:
             if timeout == 0 and self._stopping_node is not None:
                 self._stopping_node.hurry()

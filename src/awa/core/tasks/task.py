@@ -9,6 +9,7 @@ from enum import StrEnum
 from functools import partial
 from typing import Any, ClassVar, Final, Literal, TypeAlias, TypedDict, Unpack
 from uuid import UUID
+from weakref import WeakSet
 
 from awa.core.arguments.payload import check_args_type, encode, kind_of, late_decoder
 from awa.core.arguments.signature import Signature, read_stored
@@ -232,6 +233,7 @@ class Tasks:
         "middleware",
         "process_contexts",
         "process_setup",
+        "started_clients",
         "sync_middleware",
         "timeout_s",
         "unknown_args",
@@ -255,6 +257,8 @@ class Tasks:
         self.process_setup: list[Callable[[], object]] = []
         # Entered around each handler in a process of the pool, where async middleware doesn't run.
         self.process_contexts: list[ProcessContext] = []
+        # A fleet or a Celery worker may run the tasks and declarations of another client.
+        self.started_clients: WeakSet[object] = WeakSet()
 
     def add[A](
         self,
