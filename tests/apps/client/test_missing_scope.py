@@ -233,6 +233,36 @@ async def test_commands_follow_the_published_scope(client, conn, awa):
     assert (await client.trigger_cron_job("report")).context == {"tenant": "acme"}
 
 
+async def test_http_follows_the_published_scope(client, conn, api):
+    task_of(client, "scoped", unique_opts=IGNORE)
+    task_of(client, scope=[], unique_opts=IGNORE)
+    await publish_keys(conn, client.tasks)
+    context.hooks.clear()
+    acme = {"metadata": {"_awa_context": {"tenant": "acme"}}}
+
+    async def post(kind, **fields):
+        return await api.post("/api/jobs", json={"kind": kind, "args": {"n": 1}, **fields})
+
+    refusal = await post("scoped")
+    assert refusal.is_client_error
+    assert "scope=[]" in refusal.text
+    for response in (await post("scoped", **acme), await post("work"), await post("work", **acme)):
+        assert response.is_success
+    assert sorted(job.kind for job in await client.list_jobs()) == ["scoped", "work"]
+
+
+async def test_fleet_follows_the_published_scope(client, conn, database_url):
+    task_of(client, "scoped")
+    task_of(client, scope=[])
+    await publish_keys(conn, client.tasks)
+    async with awa.Fleet({"eu": database_url}) as fleet:
+        with refused():
+            await fleet.insert({"n": 1}, kind="scoped", unique_opts=IGNORE)
+        job = await fleet.insert({"n": 1}, kind="work", unique_opts=IGNORE)
+        (duplicate,) = await fleet.insert_many([{"n": 1}], kind="work", unique_opts=IGNORE)
+    assert duplicate.id == job.id
+
+
 async def test_sql_refuses_a_scope_without_its_values(conn):
     async def enqueue(scope, unique_opts="{}"):
         metadata = json.dumps({"_awa_context": {"region": "eu"}, "_awa_scope": scope})
