@@ -8,6 +8,7 @@ import orjson
 from awa.core.arguments import changed_values
 from awa.core.arguments.details import details_of, restore
 from awa.core.checks import check_kind
+from awa.core.engine.inserting.published import for_later
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.tasks.draft_connections import FOR_LATER_JOBS, refuse_unused
 from awa.core.tasks.prepare import Call as TaskCall
@@ -92,7 +93,9 @@ class _OnCancel(Call[OnCancel]):
         replay = current_replay("awa.on_cancel")
         replay.has_on_cancel = True
         try:
-            self._job = prepare_unchecked(draft, {}, replay.tasks)
+            self._job = for_later(
+                prepare_unchecked(draft, {}, replay.tasks), draft, {}, replay.tasks
+            )
             refuse_unused([draft], FOR_LATER_JOBS)
         except ValidationError as problem:
             remedy = "pass a draft such as refund.draft(…), without a connection"
