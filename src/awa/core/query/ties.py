@@ -60,6 +60,7 @@ HARMLESS_KEYS: Final = {
     "_awa_trace": "links the job to a trace",
     "_awa_turn": "says whether and when a child in a window has got its turn",
     "_awa_unique": "has the options of a unique follow-up until another transaction frees its key",
+    "_awa_unscoped": "says that the job's unique key ignores its scope",
 }
 """The other keys that Awa writes into the metadata, and why no operation has to consider them."""
 

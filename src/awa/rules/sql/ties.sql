@@ -51,7 +51,7 @@ LANGUAGE sql IMMUTABLE
             '_awa_interrupted_at', '_awa_interruptions', '_awa_keep', '_awa_original_priority',
             '_awa_original_queue', '_awa_parent', '_awa_progress', '_awa_rerun_of', '_awa_resumes',
             '_awa_round', '_awa_scope', '_awa_sequential', '_awa_timeout', '_awa_trace',
-            '_awa_turn', '_awa_unique', '_awa_workflow'
+            '_awa_turn', '_awa_unique', '_awa_unscoped', '_awa_workflow'
         -- end generated
         ] - 'celery' || CASE jsonb_typeof(p_metadata -> 'celery') WHEN 'object' THEN
         -- These describe the message, or a trace, and differ between equal calls.
