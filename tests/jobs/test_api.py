@@ -110,7 +110,7 @@ async def test_job_has_a_history_and_an_etag(api: httpx.AsyncClient, world: Worl
     assert (job["id"], job["state"], job["queue"]) == (job_id, "available", "email")
     assert [event["what"] for event in job["events"]] == ["enqueued"]
     assert job["actions"].pop("retry")  # why it can't be retried
-    assert job["actions"] == {"cancel": None, "set_priority": None, "move": None}
+    assert job["actions"] == dict.fromkeys(("cancel", "set_priority", "move", "reschedule"))
     again = await api.get(
         f"/api/jobs/{job_id}", headers={"If-None-Match": response.headers["etag"]}
     )

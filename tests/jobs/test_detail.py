@@ -123,6 +123,7 @@ async def test_each_action_is_offered_exactly_when_it_succeeds(
         "retry": lambda i: jobs_change.retry_job(world.conn, i),
         "set_priority": lambda i: jobs_change.set_job_priority(world.conn, i, 1),
         "move": lambda i: jobs_change.move_job(world.conn, i, "z"),
+        "reschedule": lambda i: jobs_change.reschedule_job(world.conn, i, "2100-01-01T00:00:00Z"),
     }
     for name, action in calls.items():
         job_id = await _job_in(world, state, f"{name}-{state}")

@@ -244,7 +244,7 @@ async def test_retry_waits_for_a_child_that_an_operation_has_listed(shop):
 async def test_retry_leaves_dead_letters_alone(shop):
     job, child = await shop.failed()
     await shop.operate("move_to_dlq", {"state": "failed"})
-    assert "queue has 1 child" in await shop.warnings("retry_from_dlq", {"ids": [job]})
+    assert "queue has 1 descendant" in await shop.warnings("retry_from_dlq", {"ids": [job]})
     await shop.operate("retry_from_dlq", {"ids": [job]})
     await drain(shop.client)
     assert (await shop.state(job), shop.ran) == ("failed", [])

@@ -82,9 +82,9 @@ async def test_dumped_result_completes_the_workflow(client, path):
     assert (await run_workflow(client, path, dict, dumped)).state == "completed"
 
 
-async def test_changed_result_of_a_child_needs_a_new_workflow(client):
+async def test_changed_result_of_a_child_needs_a_retry(client):
     job = await run_workflow(client, "child", *RESPONSES["subclass"])
-    assert "enqueue a new workflow" in job.errors[-1]["error"]
+    assert "runs that child again" in job.errors[-1]["error"]
 
 
 @pytest.mark.parametrize("name", ["subclass", "unknown literal", "any model"])

@@ -90,7 +90,7 @@ async def test_removal_of_an_unreadable_signal_spares_the_others(shop, awa, foll
     await follow(
         shown.out + shown.err,
         "To remove it",
-        source="workflows/cli.py",
+        source="jobs/cli/workflow.py",
         changes=[unreadable],
         add=(),
         runner=shop.runner,

@@ -41,6 +41,7 @@ from awa.jobs import (
     read,
     table,
     wait_reasons,
+    workflow_history,
 )
 from awa.jobs.causes.panels import Panels, panels_of
 from awa.jobs.context_values import context_values
@@ -371,8 +372,13 @@ async def cancel(request: Request, conn: Connection, job_id: int, form: Form) ->
     reason = with_actor(request, form.get("reason").strip() or None)
     warnings: list[str] = []
     actor = actor_of(request).name
-    await jobs.cancel_job(conn, job_id, reason=reason, actor=actor, warn=warnings.extend)
-    return "\n".join([f"Job {job_id} is cancelled. To run it after all, retry it.", *warnings])
+    job = await jobs.cancel_job(conn, job_id, reason=reason, actor=actor, warn=warnings.extend)
+    notice = f"Job {job_id} is cancelled."
+    # A workflow may handle the cancellation of its child at once, which makes it final.
+    is_child = workflows.parent_of({"metadata": job.metadata}) is not None
+    if not is_child and await workflows.why_no_retry(conn, job_id) is None:
+        notice += " To run it after all, retry it."
+    return "\n".join([notice, *warnings])
 
 
 @_action("retry")
@@ -382,9 +388,13 @@ async def retry(request: Request, conn: Connection, job_id: int, form: Form) -> 
         action = url_for(request, "/jobs/{}/retry", job_id)
         return render(request, "confirm_retry.html", job_id=job_id, warning=warning, action=action)
     warnings: list[str] = []
+    actor = actor_of(request).name
+    if form.get("dead_letters"):
+        for letter_id in await workflows.dead_letters_of(conn, job_id):
+            await dead_letters.retry_one(conn, letter_id, actor=actor, warn=warnings.extend)
     is_dead_letter = await dead_letters.is_dead_letter(conn, job_id)
     retry_job = dead_letters.retry_one if is_dead_letter else jobs.retry_job
-    job = await retry_job(conn, job_id, actor=actor_of(request).name, warn=warnings.extend)
+    job = await retry_job(conn, job_id, actor=actor, warn=warnings.extend)
     return "\n".join([f"Job {job_id} is back in the queue {job.queue}.", *warnings])
 
 
@@ -497,10 +507,14 @@ async def _job_page(request: Request, job_id: int, steps: str | None) -> Respons
         children = [step["children"] for step in workflow["steps"]] if workflow else []
         child_ids = [child["first_id"] for child in children if child]
         child_reasons = await wait_reasons.of_jobs(conn, child_ids)
+    events = (
+        workflow_history.as_timeline(workflow, detail["events"]) if workflow else detail["events"]
+    )
     return render(
         request,
         "jobs/job.html",
-        **detail,
+        **detail | {"events": events},
+        dead_letters_max=workflows.DEAD_LETTERS_MAX_JOBS,
         rule=rule,
         wait=wait,
         stack=stack,

@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Annotated, Any, Final, TypedDict
 from uuid import UUID
 
-from awa import callbacks
+from awa import callbacks, workflows
 from awa.core.checks import JOB_ID_MAX, PAGE_DEFAULT_ROWS, check_page
 from awa.core.db import run
 from awa.core.db.reading import bounded
@@ -50,6 +50,7 @@ _WHY_NOT: Final = {
     },
     "set_priority": _ENDED | _TAKEN,
     "move": _ENDED | _TAKEN,
+    "reschedule": _ENDED | _TAKEN,
 }
 
 
@@ -88,7 +89,7 @@ class JobDetail(TypedDict):
     ]
     actions: Annotated[
         dict[str, str | None],
-        "cancel, retry, set_priority, move: null where possible, else why not",
+        "cancel, retry, set_priority, move, reschedule: null where possible, else why not",
     ]
 
 
@@ -116,6 +117,7 @@ async def detail(
         responses = await callbacks.of_job(conn, job_id)
         key = await change.key_document(conn, job_id, job["queue"], job["state"])
         concurrency = await concurrency_of(conn, job_id)
+        refusals = await _refusals_of_workflows(conn, job)
         result = await without_hidden_steps(conn, job, mask)
         await copies.hide_omitted(conn, [job], mask)
     is_strict = concurrency is not None and job["metadata"].get(SEQUENTIAL_KEY) is True
@@ -137,13 +139,23 @@ async def detail(
         "callbacks": document["callbacks"],
         "unique": key,
         "concurrency": document["concurrency"],
-        "actions": actions(job["state"]) | ({"cancel": None} if halts_key else {}),
+        "actions": actions(job["state"]) | refusals | ({"cancel": None} if halts_key else {}),
     }
 
 
 def actions(state: str) -> dict[str, str | None]:
     """Return for each action None if it is possible in this state, otherwise the reason."""
     return {action: reasons.get(state) for action, reasons in _WHY_NOT.items()}
+
+
+async def _refusals_of_workflows(conn: Connection, job: Row) -> dict[str, str]:
+    """Return the actions that a job's state allows, but its part in a workflow doesn't."""
+    is_waiting = isinstance(job["metadata"].get(workflows.AWAITS_KEY), dict)
+    if job["state"] == "scheduled" and is_waiting:
+        return {"reschedule": "it continues when what it waits for has happened"}
+    is_retriable = job["state"] in ("failed", "cancelled")
+    why = await workflows.why_no_retry(conn, job["id"]) if is_retriable else None
+    return {"retry": why} if why else {}
 
 
 async def _add_releases(conn: Connection, lane_entries: list[Row]) -> None:

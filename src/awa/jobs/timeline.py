@@ -128,7 +128,8 @@ def _why_returned(error: Mapping[str, Any]) -> str:
     return f"Returned to the queue, because the worker doesn't know {unknown}"
 
 
-def _event(at: datetime, event_type: str, text: str, **more: Any) -> Event:
+def event_at(at: datetime, event_type: str, text: str, **more: Any) -> Event:
+    """Return an event, with None for the fields that aren't given."""
     fields = {"at": at, "what": event_type, "text": text, "future": False, **more}
     return cast("Event", dict.fromkeys(Event.__annotations__) | fields)
 
@@ -137,7 +138,7 @@ def _enqueued(job: Row, lane_entries: Sequence[Row]) -> Event:
     first = lane_entries[0] if lane_entries else job
     queue = job["metadata"].get("_awa_original_queue", first["queue"])
     priority = job["metadata"].get("_awa_original_priority", first["priority"])
-    return _event(
+    return event_at(
         job["created_at"], "enqueued", f"Enqueued as {job['kind']} in {queue}, priority {priority}"
     )
 
@@ -154,7 +155,7 @@ def _of_lane_entry(
     ready_before = entry["created_at"] if before is None else before["ready_at"]
     if entry["ready_at"] > ready_before:
         text = "Ready in {queue}, priority {priority}".format(**place)
-        yield _event(entry["ready_at"], "ready", text)
+        yield event_at(entry["ready_at"], "ready", text)
     if entry["dead_reason"] is not None:
         event_type, text = _REMOVALS.get(
             entry["dead_reason"], ("left", f"Left the queue: {entry['dead_reason']}")
@@ -165,18 +166,18 @@ def _of_lane_entry(
         reason = None
         if event_type == "cancelled":
             reason = _take(unlisted, filter(_is_cancellation, unlisted), at - _CLOCK_SLACK, at)
-        yield _event(at, event_type, text.format(**place), **_error_fields(reason))
+        yield event_at(at, event_type, text.format(**place), **_error_fields(reason))
     if entry["claimed_at"] is None:
         return
     attempt = entry["attempt"] + 1
     worker = _worker_name(entry["host"], entry["pid"], entry["runtime_id"])
     worker += f", release {entry['release']}" if entry.get("release") else ""
     by = {"attempt": attempt, "runtime_id": entry["runtime_id"]}
-    yield _event(entry["claimed_at"], "claimed", f"Attempt {attempt} claimed by {worker}", **by)
+    yield event_at(entry["claimed_at"], "claimed", f"Attempt {attempt} claimed by {worker}", **by)
     if entry["outcome"] is not None:
         event_type, text, error = _attempt_end(entry, attempt, errors, unlisted)
         took_s = max(0.0, (entry["closed_at"] - entry["claimed_at"]).total_seconds())
-        yield _event(
+        yield event_at(
             entry["closed_at"], event_type, text, duration_s=took_s, **by, **_error_fields(error)
         )
 
@@ -263,12 +264,12 @@ def _of_errors(unlisted: Sequence[Row]) -> Iterator[Event]:
             event_type, text = "returned", _why_returned(error)
         else:
             event_type, text = "attempt_failed", f"Attempt {attempt} failed"
-        yield _event(at, event_type, text, attempt=attempt, **_error_fields(error))
+        yield event_at(at, event_type, text, attempt=attempt, **_error_fields(error))
 
 
 def _of_interruptions(metadata: Mapping[str, Any]) -> Iterator[Event]:
     for at in filter(None, map(_moment, interruption_times_in(metadata))):
-        yield _event(at, "interrupted", "Interrupted by a shutdown while its handler was running")
+        yield event_at(at, "interrupted", "Interrupted by a shutdown while its handler was running")
 
 
 def _of_operations(operations: Sequence[Row]) -> Iterator[Event]:
@@ -280,7 +281,7 @@ def _of_operations(operations: Sequence[Row]) -> Iterator[Event]:
         else:
             text = _ITEM_TEXTS[operation["outcome"]]
         text += f" that {with_login(operation['submitted_by'], operation['login'])} submitted"
-        yield _event(
+        yield event_at(
             operation["processed_at"] or operation["submitted_at"],
             "operation",
             f"{text}: {reason}" if reason and operation["outcome"] != "processed" else text,
@@ -291,7 +292,7 @@ def _of_operations(operations: Sequence[Row]) -> Iterator[Event]:
 def _of_change(row: Row) -> Event:
     change = row["change"]
     actor = with_login(row["actor"], row["login"])
-    return _event(row["at"], "changed", f"{change[:1].upper()}{change[1:]} by {actor}")
+    return event_at(row["at"], "changed", f"{change[:1].upper()}{change[1:]} by {actor}")
 
 
 def _of_callbacks(callbacks: Sequence[Mapping[str, Any]]) -> Iterator[Event]:
@@ -302,7 +303,7 @@ def _of_callbacks(callbacks: Sequence[Mapping[str, Any]]) -> Iterator[Event]:
         by = callback["resolved_by"]
         suffix = f", by {by}" if by and by != "awa" else ""
         text = f"{_RESPONSES[callback['resolution']]}{suffix}"
-        yield _event(callback["resolved_at"], "answered", text, attempt=callback["attempt"])
+        yield event_at(callback["resolved_at"], "answered", text, attempt=callback["attempt"])
 
 
 def _add_end(job: Row, history: list[Event], unlisted: list[Row]) -> None:
@@ -315,7 +316,7 @@ def _add_end(job: Row, history: list[Event], unlisted: list[Row]) -> None:
     # A job that was retried can have ended in the same state before.
     runs = [event for event in history if event["what"] in (state, "ready", "claimed")]
     if not runs or runs[-1]["what"] != state:
-        end = _event(
+        end = event_at(
             job["finalized_at"], state, state.capitalize(), attempt=job["attempt"], **error
         )
         history.append(end)
@@ -343,15 +344,15 @@ def _planned(job: Row) -> Iterator[Event]:
             return
         is_woken = job["metadata"].get(workflows.AWAITS_KEY)
         text = "Will check again at the latest" if is_woken else f"Will be ready{suspicion}"
-        yield _event(job["run_at"], "due", text, future=True)
+        yield event_at(job["run_at"], "due", text, future=True)
     elif job["state"] == "retryable":
         text = f"Attempt {job['attempt'] + 1} will be ready{suspicion}"
-        yield _event(job["run_at"], "due", text, attempt=job["attempt"] + 1, future=True)
+        yield event_at(job["run_at"], "due", text, attempt=job["attempt"] + 1, future=True)
     elif job["state"] == "waiting_external":
         text = "The callback times out"
-        yield _event(job["run_at"], "due", text, attempt=job["attempt"], future=True)
+        yield event_at(job["run_at"], "due", text, attempt=job["attempt"], future=True)
     elif job["state"] == "running" and job["deadline_at"] is not None:
-        yield _event(
+        yield event_at(
             job["deadline_at"], "deadline", "The attempt reaches its deadline", future=True
         )
 

@@ -9,7 +9,17 @@ if TYPE_CHECKING:
     from awa.workflows.definition import AWAITS_KEY
     from awa.workflows.hidden import hidden_steps
     from awa.workflows.metrics import health_query, set_gauges
-    from awa.workflows.read import add_waits, of_job, parent_of, waits
+    from awa.workflows.read import (
+        PAGE_STEPS,
+        Step,
+        WorkflowDetail,
+        add_waits,
+        get,
+        of_job,
+        parent_of,
+        waits,
+    )
+    from awa.workflows.retries import DEAD_LETTERS_MAX_JOBS, dead_letters_of, why_no_retry
     from awa.workflows.signals import (
         latest_step,
         refuse_second_answer,
@@ -24,7 +34,17 @@ else:
             "awa.workflows.definition": ["AWAITS_KEY"],
             "awa.workflows.hidden": ["hidden_steps"],
             "awa.workflows.metrics": ["health_query", "set_gauges"],
-            "awa.workflows.read": ["add_waits", "of_job", "parent_of", "waits"],
+            "awa.workflows.read": [
+                "PAGE_STEPS",
+                "Step",
+                "WorkflowDetail",
+                "add_waits",
+                "get",
+                "of_job",
+                "parent_of",
+                "waits",
+            ],
+            "awa.workflows.retries": ["DEAD_LETTERS_MAX_JOBS", "dead_letters_of", "why_no_retry"],
             "awa.workflows.signals": [
                 "latest_step",
                 "refuse_second_answer",
@@ -36,8 +56,14 @@ else:
 
 __all__ = [
     "AWAITS_KEY",
+    "DEAD_LETTERS_MAX_JOBS",
+    "PAGE_STEPS",
+    "Step",
+    "WorkflowDetail",
     "add_waits",
     "blocker",
+    "dead_letters_of",
+    "get",
     "health_query",
     "hidden_steps",
     "latest_step",
@@ -48,4 +74,5 @@ __all__ = [
     "send_as_operator",
     "set_gauges",
     "waits",
+    "why_no_retry",
 ]

@@ -29,11 +29,17 @@ class Workflow(fields_of(read.WorkflowDetail)):  # type: ignore[misc]
             "state": "scheduled",
             "waits_for": _WAIT | {"children": 0, "open_children": 0},
             "blocked_by": [],
+            "dead_letters": [],
             "continued": 0,
             "total_steps": 1,
             "steps": [
                 _STEP
-                | {"branches": [], "recorded_at": "2026-06-01T09:30:00Z"}
+                | {
+                    "branches": [],
+                    "recorded_at": "2026-06-01T09:30:00Z",
+                    "ended_at": None,
+                    "child_events": [],
+                }
                 | dict.fromkeys(("until", "value", "error", "sent_by", "children", "note"))
             ],
             "next_cursor": None,

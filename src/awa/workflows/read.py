@@ -4,6 +4,7 @@ import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
+from operator import itemgetter
 from typing import Annotated, Any, Final, TypedDict
 
 from awa.core import json
@@ -20,13 +21,14 @@ from awa.core.query.advising import reruns
 from awa.core.query.redaction.masking import MASKED, NO_MASK, Mask
 from awa.core.states import JobState
 from awa.core.tasks.prepare import WORKFLOW_KEY
-from awa.core.units.formatting import quantity
+from awa.core.units.formatting import quantity, with_login
 from awa.toolkit.fleet import Target
 from awa.workflows.blockers import Blocker, blockers_of
 from awa.workflows.definition import AWAITS_KEY, CONTINUED_KEY, PARENT_KEY
 from awa.workflows.errors import ERROR_MAX_CHARS, StepFailed
 from awa.workflows.hidden import hidden_steps
 from awa.workflows.journal import FIRST, ON_CANCEL, PATCHED
+from awa.workflows.retries import dead_letters_of
 from awa.workflows.values.storing import untagged
 
 PAGE_STEPS: Final = 100
@@ -34,6 +36,9 @@ SIGNALS_MAX_ROWS: Final = 20
 NAMED_MAX_SIGNALS: Final = 3
 # With more unsuccessful children in a step, the shares of failed and cancelled ones are estimated.
 SAMPLE_JOBS: Final = 10_000
+# A page of steps reads this many children for their times and failures, the latest steps first.
+READ_MAX_CHILDREN: Final = 5_000
+CHILD_MAX_EVENTS: Final = 10
 
 # A branch or the call in a key: "ship#1/pay#2!1" has the parts "ship#1" and "pay#2".
 _PART: Final = re.compile(r"(.+?#\d+)(?:/|(?:!\d*)?$)")
@@ -69,6 +74,15 @@ class Children(TypedDict):
     kind: str | None
 
 
+class ChildEvent(TypedDict):
+    """A failed attempt or a cancellation of a child, or an operator's change to it."""
+
+    at: datetime
+    job_id: int
+    description: str
+    error: str | None
+
+
 class Step(TypedDict):
     """A call of a workflow. A fan-out is one step."""
 
@@ -78,11 +92,15 @@ class Step(TypedDict):
     type: Annotated[str, "inline, children, sleep, signal, first, patched or on_cancel"]
     state: Annotated[str, "waiting, completed, failed, cancelled, timed_out, rejected or abandoned"]
     recorded_at: datetime
+    ended_at: Annotated[
+        datetime | None, "null while it waits, and if its children are deleted or too many"
+    ]
     until: datetime | None
     value: Annotated[Any, "the result or the payload; null for a fan-out"]
     error: str | None
     sent_by: str | None
     children: Children | None
+    child_events: Annotated[list[ChildEvent], "the latest ones, oldest first"]
     note: Annotated[str | None, "the outcome of a race, a patch, a failure or an on_cancel"]
 
 
@@ -105,6 +123,7 @@ class WorkflowDetail(TypedDict):
         state: The job's state.
         waits_for: The children, signals or time that the workflow is waiting for, or None.
         blocked_by: One descendant for each reason why the workflow is waiting.
+        dead_letters: The first 20 descendants of a failed workflow that its retry leaves failed.
         continued: How often the workflow has continued as new.
         total_steps: The number of steps, including the steps on other pages.
         steps: One page of steps, oldest first, with the steps of each branch together.
@@ -118,6 +137,7 @@ class WorkflowDetail(TypedDict):
     state: str
     waits_for: Annotated[Wait | None, "null unless it waits for children, signals or a time"]
     blocked_by: Annotated[list[Blocker], "one descendant for each reason why it waits"]
+    dead_letters: Annotated[list[int], "the first 20 descendants that a retry leaves failed"]
     continued: Annotated[int, "how often it has continued as new"]
     total_steps: int
     steps: Annotated[list[Step], "oldest first, with the steps of each branch together"]
@@ -162,12 +182,17 @@ async def of_job(
         wait = (await waits(conn, [job["id"]])).get(job["id"])
         blocked_by = await blockers_of(conn, job["id"]) if wait and wait["children"] else []
         copies = await reruns.copies_of(conn, job["id"])
+        has_failed = job["state"] == JobState.FAILED
+        dead_letters = await dead_letters_of(conn, job["id"]) if has_failed else []
+        histories = await _child_histories(conn, rows[:limit])
         # A step's value or error may repeat a secret, and `job` may be masked already.
         stored = await engine.read_job(conn, job["id"]) if mask.names and rows else None
         _, on_any_page = await hidden_steps(conn, job["id"], None, mask) if stored else (False, [])
     continued = job["metadata"].get(CONTINUED_KEY)
     rows, following = BY_JOB.page(rows, limit, lambda row: row["id"])
-    steps = [_step(row, job["state"], mask) for row in reversed(rows)]
+    steps = [
+        _step(row | histories.get(row["id"], {}), job["state"], mask) for row in reversed(rows)
+    ]
     _abandon_lost_waits(steps, job["metadata"].get(AWAITS_KEY))
     named = ({row["key"].rpartition("/")[2]: row["value"]} for row in rows)
     sources = [stored["args"], *on_any_page, *named] if stored else []
@@ -176,12 +201,17 @@ async def of_job(
     for step, value, error in zip(steps, values, errors, strict=True):
         step["value"] = value
         step["error"] = error
+    events = [event for step in steps for event in step["child_events"]]
+    errors = mask.without_copies([event["error"] for event in events], sources)
+    for event, error in zip(events, errors, strict=True):
+        event["error"] = error
     return {
         "id": job["id"],
         "kind": job["kind"],
         "state": job["state"],
         "waits_for": wait,
         "blocked_by": blocked_by,
+        "dead_letters": dead_letters,
         "continued": continued if type(continued) is int else 0,
         "total_steps": rows[0]["total"] if rows else 0,
         "steps": _by_branch(steps),
@@ -192,6 +222,47 @@ async def of_job(
         ],
         "copies": copies,
     }
+
+
+async def _child_histories(conn: Connection, rows: Sequence[Row]) -> dict[int, Row]:
+    """Return what the children of these steps have stored about their ends and failures."""
+    ids = []
+    room = READ_MAX_CHILDREN
+    for row in rows:
+        if 0 < (row["child_count"] or 0) <= room:
+            ids.append(row["id"])
+            room -= row["child_count"]
+    params = {"ids": int8_array(ids), "max_events": CHILD_MAX_EVENTS}
+    histories = await run.rows(conn, "workflows/child_histories", params) if ids else []
+    return {history["step_id"]: history for history in histories}
+
+
+def _child_event(stored: Mapping[str, Any]) -> ChildEvent:
+    error = ": ".join(filter(None, (stored.get("kind"), stored.get("error"))))
+    if "change" in stored:
+        description = f"{stored['change']} by {with_login(stored['actor'], stored['login'])}"
+    elif stored["kind"] in ("Cancelled", "Expired"):
+        description = "cancelled"
+    else:
+        description = f"attempt {stored['attempt']} failed"
+    return {
+        "at": datetime.fromisoformat(stored["at"]),
+        "job_id": stored["job_id"],
+        "description": description,
+        "error": error or None,
+    }
+
+
+def _ended_at(row: Row, kind: str, state: str) -> datetime | None:
+    """Return when a call ended. Only a step or a signal is recorded at its end."""
+    if state in ("waiting", "abandoned"):
+        return None
+    if kind == "children":
+        return row.get("ended_at")
+    ended_at: datetime = row["recorded_at"]
+    if kind == "sleep":
+        ended_at = max(ended_at, row["wake_at"])
+    return ended_at
 
 
 def parent_of(job: Mapping[str, Any]) -> int | None:
@@ -208,6 +279,7 @@ def _abandon_lost_waits(steps: list[Step], awaits: object) -> None:
     for step in steps:
         if step["key"] in lost and step["type"] in ("sleep", "signal") and not step["sent_by"]:
             step["state"] = "abandoned"
+            step["ended_at"] = None
 
 
 def _masked(mask: Mask, name: str, value: Any) -> Any:
@@ -253,11 +325,13 @@ def _step(row: Row, job_state: str, mask: Mask) -> Step:
         "type": kind,
         "state": state,
         "recorded_at": row["recorded_at"],
+        "ended_at": _ended_at(row, kind, state),
         "until": row["wake_at"],
         "value": _masked(mask, row["kind"] if mask.hides_result(row) else name, value),
         "error": error,
         "sent_by": row["sent_by"],
         "children": children,
+        "child_events": sorted(map(_child_event, row.get("events", ())), key=itemgetter("at")),
         "note": _note(row),
     }
     return _as_marker(step, row, job_state) if row["function"] in _MARKERS else step
@@ -283,6 +357,7 @@ def _as_marker(step: Step, row: Row, job_state: str) -> Step:
     if row["function"] == ON_CANCEL and not row["enqueued_id"]:
         is_void = row["is_concluded"] or job_state == JobState.COMPLETED
         step["state"] = "abandoned" if is_void else "waiting"
+        step["ended_at"] = None
         if job_state == JobState.CANCELLED and not is_void:
             step["note"] = "enqueued once nothing runs, and the time for an undo has passed"
         elif job_state == JobState.COMPLETED and not row["is_concluded"]:
@@ -304,6 +379,8 @@ def _note(row: Row) -> str | None:
         return "another attempt follows"
     if row["type"] == "failed_step" and row["was_unhandled"]:
         return "a retry of the workflow runs it again"
+    if row["was_refused"]:
+        return "a result was refused, and replaced after a retry"
     return "no longer awaited" if row["ended_by"] == FIRST else None
 
 

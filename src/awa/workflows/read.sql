@@ -20,7 +20,11 @@ SELECT s.id, s.key, s.type, s.function, s.recorded_at, s.wake_at, s.wake_at <= c
        left(child.errors -> -1 ->> 'error', 1000) AS error,
        child.errors -> -1 ->> 'kind' AS error_kind, o.function AS ended_by,
        o.id IS NOT NULL AS is_concluded, lower(o.children) AS enqueued_id,
-       o.value::text = '"unhandled"' AS was_unhandled
+       o.value::text = '"unhandled"' AS was_unhandled,
+       s.type = 'children' AND EXISTS (
+           SELECT FROM awa.workflow_steps x
+            WHERE x.workflow_id = s.workflow_id
+              AND x.key BETWEEN s.key || '#refused0' AND s.key || '#refused:') AS was_refused
   FROM (SELECT k.id FROM calls k WHERE k.id < %(before_id)s::bigint IS NOT FALSE
          ORDER BY k.id DESC LIMIT %(max_rows)s) p
  CROSS JOIN LATERAL (SELECT * FROM awa.workflow_steps x WHERE x.id = p.id OFFSET 0) s
@@ -175,3 +179,82 @@ SELECT j.id, j.kind, j.queue, j.state, j.priority, j.attempt, j.max_attempts, j.
        extract(epoch FROM clock_timestamp())::float8 AS now_s
   FROM unnest(%(ids)b::bigint[]) u(id), awa.find_job(u.id) j
  WHERE j.state NOT IN ('completed', 'failed', 'cancelled')
+
+
+-- name: dead_letters
+-- Returns the first dead letters that a retry of a workflow would leave failed.
+-- bound: as awa.dead_descendants
+-- params: id, max_rows
+SELECT ARRAY(SELECT id FROM awa.dead_descendants(ARRAY[%(id)s::bigint]) id
+              ORDER BY id LIMIT %(max_rows)s)
+
+
+-- name: retry_refusal
+-- Returns why awa.refuse_families will refuse an ended job from now on, and the workflow that is
+-- the cause. It takes no lock, and counts on_cancel jobs that only wait for running work.
+-- index: both of workflow_steps; finished_jobs primary key; workflow_chores (workflow_id, step_id)
+-- bound: the job's entries, and the failed workflows above it
+-- params: id
+WITH RECURSIVE above(workflow_id, parent_step, why) AS (
+    SELECT job.job_id, job.parent_step,
+           CASE WHEN awa.compensated(ARRAY[job.job_id]) <> '{}' OR EXISTS (
+                     SELECT FROM awa.workflow_chores chore
+                      WHERE chore.workflow_id = job.job_id AND chore.action = 'compensate'
+                        AND NOT chore.is_undoable) THEN 'workflow_compensated' END
+      FROM awa.finished_jobs job WHERE job.job_id = %(id)s
+    UNION ALL
+    SELECT step.workflow_id, workflow.parent_step,
+           CASE WHEN step.id IS NULL THEN 'workflow_gone'
+                WHEN workflow.state = 'completed' OR EXISTS (
+                     SELECT FROM awa.workflow_steps handled
+                      WHERE handled.workflow_id = step.workflow_id
+                        AND handled.key = step.key || '!') THEN 'workflow_continued'
+                WHEN workflow.state = 'cancelled' THEN 'workflow_cancelled' END
+      FROM above
+      LEFT JOIN LATERAL (SELECT entry.* FROM awa.workflow_steps entry
+                          WHERE entry.id = above.parent_step OFFSET 0) step ON true
+      LEFT JOIN LATERAL (SELECT ended.state, ended.parent_step FROM awa.finished_jobs ended
+                          WHERE ended.job_id = step.workflow_id OFFSET 0) workflow ON true
+     WHERE above.why IS NULL AND above.parent_step IS NOT NULL
+)
+SELECT above.why, above.workflow_id FROM above WHERE above.why IS NOT NULL
+
+
+-- name: child_histories
+-- Returns for each of these steps when its last child ended, if all are still stored, and the
+-- latest failures of its children, and changes by operators.
+-- index: the indexes of awa.job_places; the primary keys of workflow_steps and job_changes
+-- bound: the children of the steps; returns max_events of each sort for a step
+-- params: ids (of steps), max_events
+WITH children AS MATERIALIZED (
+    SELECT step.id AS step_id, generate_series(lower(id_range), upper(id_range) - 1) AS id
+      FROM awa.workflow_steps step, unnest(step.children) id_range
+     WHERE step.id = ANY (%(ids)b::bigint[])
+), jobs AS MATERIALIZED (
+    SELECT job.id, job.finalized_at, job.errors FROM awa.job_places job
+     WHERE job.id = ANY (ARRAY(SELECT children.id FROM children))
+), steps AS (
+    SELECT children.step_id,
+           CASE WHEN count(jobs.finalized_at) = count(*) THEN max(jobs.finalized_at) END
+               AS ended_at, array_agg(children.id) AS ids,
+           jsonb_agg(jsonb_build_object('id', jobs.id, 'errors', jobs.errors))
+               FILTER (WHERE jobs.errors <> '[]') AS failing
+      FROM children LEFT JOIN jobs USING (id) GROUP BY children.step_id
+)
+SELECT steps.step_id, steps.ended_at, ARRAY(
+           (SELECT jsonb_build_object(
+                       'at', failure.at, 'job_id', job -> 'id', 'attempt', error -> 'attempt',
+                       'kind', error ->> 'kind', 'error', left(error ->> 'error', 1000))
+              FROM jsonb_array_elements(steps.failing) job,
+                   jsonb_array_elements(job -> 'errors') error,
+                   awa.iso_time(error ->> 'at') failure(at)
+             -- A fan-out only counts its cancelled children.
+             WHERE failure.at IS NOT NULL
+               AND (cardinality(steps.ids) = 1 OR error ->> 'kind' <> 'Cancelled')
+             ORDER BY failure.at DESC LIMIT %(max_events)s)
+           UNION ALL
+           (SELECT jsonb_build_object('at', change.at, 'job_id', change.job_id, 'change',
+                                      change.change, 'actor', change.actor, 'login', change.login)
+              FROM awa.job_changes change WHERE change.job_id = ANY (steps.ids)
+             ORDER BY change.at DESC LIMIT %(max_events)s)) AS events
+  FROM steps

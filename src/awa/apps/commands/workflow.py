@@ -8,6 +8,7 @@ from rich.text import Text
 
 from awa.core.errors import Conflict
 from awa.core.units.formatting import quantity
+from awa.jobs.cli.workflow import show
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.progress import progress
@@ -15,7 +16,7 @@ from awa.toolkit.cli.session import Session, run_client
 from awa.workflows import cli
 
 app = typer.Typer(help="Show, signal and check workflows.", no_args_is_help=True)
-app.command("show")(cli.show)
+app.command("show")(show)
 app.command("signal")(cli.signal)
 app.command("remove-signal")(cli.remove_signal)
 

@@ -30,7 +30,9 @@ SELECT (SELECT cardinality(w.ids) FROM started w) AS workflows,
        (SELECT count(*) FROM revived r WHERE r.has_expired) AS expired,
        (SELECT coalesce(sum(s.open - s.ended), 0)::bigint FROM steps s) AS open,
        (SELECT coalesce(sum(s.ended - s.letters), 0)::bigint FROM steps s) AS failed,
-       (SELECT coalesce(sum(s.letters), 0)::bigint FROM steps s) AS letters
+       dead.letters, dead.ids[:100] AS letter_ids
+  FROM (SELECT count(*) AS letters, array_agg(id ORDER BY id) AS ids
+          FROM started w, awa.dead_descendants(w.ids) id) dead
 
 
 -- name: undone_relatives

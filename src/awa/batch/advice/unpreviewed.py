@@ -6,7 +6,7 @@ from typing import Any, Final, cast
 
 from psycopg import sql
 
-from awa.batch.advice import consequence_words, move_words
+from awa.batch.advice import consequence_words, move_words, relatives
 from awa.batch.consequences.change import Change
 from awa.batch.counting import groups, moves
 from awa.batch.kinds.base import Kind, get
@@ -66,6 +66,8 @@ async def of_job(conn: Connection, op_kind: str, spec: Mapping[str, Any], job_id
         if spec.get("queue"):
             moved = await groups.read(conn, change, jobs, hints=False)
             warnings += move_words.sentences(await moves.read(conn, change, moved.changing))
+    if "letters" in change.spec.relatives:
+        warnings += await relatives.about_dead_letters(conn, job_id)
     return warnings
 
 

@@ -85,8 +85,9 @@ class Retry(Kind):
         "didn't complete will run again.",
         "expired": "The time in `expires` has passed for {expired} of the selected workflows. "
         "Running them again removes that limit.",
-        "letters": "The dead letter queue has {letters} of the selected workflows. Retry them "
-        "first, or their workflows see the failure again.",
+        "letters": "The dead letter queue has {letters} of the selected workflows. A dead letter "
+        "stays failed, so its workflow would see the failure again. Retry it first: "
+        "{retry_letters}",
     }
 
     max_attempts: MaxAttempts | None = Field(

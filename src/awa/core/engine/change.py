@@ -169,7 +169,7 @@ def no_job(job_id: int) -> NotFound:
 
 
 # Why a child can't run again, and what to do instead.
-_OF_WORKFLOW: Final = {
+RETRY_REFUSALS: Final = {
     "workflow_continued": ("workflow {} has handled the failure", "enqueue a new job instead"),
     "workflow_cancelled": ("workflow {} is cancelled", "retry the workflow, which retries it"),
     "workflow_gone": ("its workflow was deleted", "enqueue a new job instead"),
@@ -183,8 +183,8 @@ def check_retried(job_id: int, retried: Sequence[Retried]) -> None:
     job's workflow forbids the retry.
     """
     for job in retried:
-        if job.outcome in _OF_WORKFLOW and (job.outcome, job.holder) != ("locked", None):
-            reason, hint = _OF_WORKFLOW[job.outcome]
+        if job.outcome in RETRY_REFUSALS and (job.outcome, job.holder) != ("locked", None):
+            reason, hint = RETRY_REFUSALS[job.outcome]
             raise Conflict(
                 f"job {job_id} can't be retried: {reason.format(job.holder)}",
                 hint=hint,

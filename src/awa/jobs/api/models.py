@@ -201,6 +201,7 @@ _DETAIL: dict[str, Any] = {
         "retry": "it is already available",
         "set_priority": None,
         "move": None,
+        "reschedule": None,
     },
 }
 

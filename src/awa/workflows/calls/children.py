@@ -13,7 +13,7 @@ from awa.core.options import Options, check_metadata
 from awa.core.tasks.prepare import NewJob
 from awa.core.tasks.task import Task
 from awa.core.telemetry import tracing
-from awa.workflows.calls.child_results import result_reader_of, value_of
+from awa.workflows.calls.child_results import result_reader_of, value_of, was_refused
 from awa.workflows.definition import CHILDREN_MAX_JOBS, COMPENSATES_KEY, PARENT_KEY
 from awa.workflows.errors import ChildFailed, ChildFailure
 from awa.workflows.journal import FIRST, OUTCOME, ChildError, Entry, Window, as_notes
@@ -38,6 +38,8 @@ TRACED_MAX_CHILDREN: Final = 100
 TIMED_MAX_CHILDREN: Final = 1_000
 # After this many calls, a fan-out lets the event loop run.
 CHUNK_CALLS: Final = 1_000
+# Appended to the name of a call, for the child that replaces one with a refused result.
+AGAIN: Final = "~again"
 _GIVEN_UP: Final[ChildError] = {
     "state": "cancelled",
     "kind": "Cancelled",
@@ -53,9 +55,20 @@ class Child[T]:
     """A call of a task in a workflow. Its job starts at the first `await`.
 
     The key is fixed when the call is made, so it doesn't matter which branch awaits it first.
+    If the child's result was refused before a retry, `again` is the call that replaces it.
     """
 
-    __slots__ = ("__weakref__", "is_named", "job", "key", "name", "number", "place", "task")
+    __slots__ = (
+        "__weakref__",
+        "again",
+        "is_named",
+        "job",
+        "key",
+        "name",
+        "number",
+        "place",
+        "task",
+    )
 
     def __init__(
         self,
@@ -63,18 +76,23 @@ class Child[T]:
         step: str | None,
         arguments: Callable[[], Mapping[str, Any]],
         prepare: Callable[[], NewJob],
+        replaces: Child[T] | None = None,
     ) -> None:
         replay = current_replay(f"{task.kind}.run")
         path = replay.branch.path
-        name = replay.recorded_name(step) if step else task.kind
         self.task = task
         self.is_named = step is not None
-        self.name = path + name
-        self.number = replay.branch.next_number(name)
+        if replaces is None:
+            name = replay.recorded_name(step) if step else task.kind
+            self.name: str = path + name
+            self.number: int = replay.branch.next_number(name)
+        else:
+            self.name = replaces.name + AGAIN
+            self.number = replaces.number
         self.key = f"{self.name}#{self.number}"
         self.job: NewJob | None = None
         self.place = replay.covering(self.name, self.number)
-        for alias in () if self.is_named else _former_kinds(replay, task):
+        for alias in () if self.is_named or replaces is not None else _former_kinds(replay, task):
             self.place = self.place or replay.covering(path + alias, self.number)
         digests = replay.digests.setdefault(self.name, [])
         digests += [b""] * (self.number - len(digests))  # an inline step may have the same name
@@ -88,7 +106,8 @@ class Child[T]:
                 replay.arguments[self.key] = values
             if self.place is None:  # now, because the arguments may change before the `await`
                 self.job = prepare()
-                replay.expect_await(self.key, self)
+                if replaces is None:
+                    replay.expect_await(self.key, self)
                 if "unique_opts" in self.job.options:
                     hint = "remove that option, or enqueue the job in an awa.step"
                     reason = "a child can't be unique or debounced"
@@ -96,6 +115,9 @@ class Child[T]:
         except ValidationError as problem:
             remedy = problem.hint or "correct the call"
             replay.refuse(f"step {self.key} can't start: {problem.message}", remedy)
+        self.again: Child[T] | None = None
+        if self.place and was_refused(replay, self.place[1], self.number - self.place[0]):
+            self.again = Child(task, step, arguments, prepare, replaces=self)
 
     def __bool__(self) -> NoReturn:  # noqa: PLE0304 -- a call as a condition lacks its `await`
         current_replay(f"step {self.key}").refuse_unawaited(self.key)
@@ -218,6 +240,7 @@ def _has_completed(replay: Replay, call: Child[Any], first: int, entry: Entry) -
     journal = replay.journal
     if (
         entry.child_count != 1
+        or call.again is not None
         or not entry.id
         or entry.id in journal.open_steps
         or entry.id in journal.failures
@@ -243,11 +266,14 @@ async def run_children(
         if equal and len(ids) == len(calls) == 1 and ids[0] in replay.journal.results:
             return [value_of(replay, calls[0], equal, ids[0])]
         return [replay.skipped()] * len(calls)
+    replacements = [call.again for call in calls if call.again is not None]
+    outcomes = await run_children(replay, replacements, limit) if replacements else []
+    replaced = dict(zip(replacements, outcomes, strict=True))
     results: list[Any] = []
     for first in range(0, len(calls), CHUNK_CALLS):
         if first:
             await asyncio.sleep(0)
-        results += _results_of(replay, calls[first : first + CHUNK_CALLS])
+        results += _results_of(replay, calls[first : first + CHUNK_CALLS], replaced)
     return results
 
 
@@ -424,7 +450,9 @@ def _check_order(replay: Replay, call: Child[Any], digests: list[int], entry: En
         replay.unreached.displacing[call.name, *recorded] = entry.key
 
 
-def _results_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[Any]:
+def _results_of(
+    replay: Replay, calls: Sequence[Child[Any]], replaced: Mapping[Child[Any], Any]
+) -> list[Any]:
     results: list[Any] = []
     unhandled: dict[str, Entry | None] = {}
     for call in calls:
@@ -440,6 +468,8 @@ def _results_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[Any]:
             )
             results.append(ChildFailed([child_failure]))
             unhandled[entry.key] = ended.handled
+        elif call.again is not None:
+            results.append(replaced[call.again])
         else:
             results.append(value_of(replay, call, entry, job_id))
     if unhandled:

@@ -40,3 +40,26 @@ BEGIN
                           WHERE step.id = (steps ->> given.id::text)::bigint OFFSET 0) step
      WHERE given.value IS NOT NULL;
 END $$;
+
+-- Marks the results that can't be read, in retried workflows that have stopped with such an error.
+-- Their replay then runs these children again: see was_refused in calls/child_results.py.
+-- index: the primary keys of workflow_values and workflow_steps; the indexes of awa.find_job
+-- bound: the results of the workflows that have failed with a WorkflowError
+CREATE OR REPLACE FUNCTION awa.mark_refused_results(p_workflows bigint[]) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    INSERT INTO awa.workflow_steps (workflow_id, key, type, value)
+    SELECT step.workflow_id,
+           format('%s#refused%s!', step.key,
+                  awa.positions_in(step.children * int8multirange(int8range(0, stored.job_id)))),
+           'handled', '[]'
+      FROM unnest(p_workflows) given(id)
+     CROSS JOIN LATERAL (SELECT FROM awa.find_job(given.id) workflow
+                          WHERE workflow.errors -> -1 ->> 'kind' = 'WorkflowError' OFFSET 0) stopped
+     CROSS JOIN LATERAL (SELECT result.step_id, result.job_id FROM awa.workflow_values result
+                          WHERE result.workflow_id = given.id AND result.classes LIKE '% (changed)%'
+                         OFFSET 0) stored
+     CROSS JOIN LATERAL (SELECT entry.* FROM awa.workflow_steps entry
+                          WHERE entry.id = stored.step_id OFFSET 0) step
+        ON CONFLICT DO NOTHING;
+END $$;

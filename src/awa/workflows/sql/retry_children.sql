@@ -160,6 +160,7 @@ DECLARE
                                        INTERSECT SELECT change.job_id
                                                    FROM unnest(p_changes) change);
 BEGIN
+    PERFORM awa.mark_refused_results(revived);
     DELETE FROM awa.revived_children revival WHERE revival.workflow_id = ANY (revived);
     DELETE FROM awa.workflow_chores chore WHERE chore.id = ANY (ARRAY(
         SELECT locked.id FROM awa.workflow_chores locked
@@ -194,3 +195,24 @@ BEGIN
                         WHERE handled.workflow_id = step.workflow_id
                           AND handled.key = step.key || '!');
 END $$;
+
+-- Returns the dead letters that a retry of these workflows leaves failed: among their children, and
+-- below the children that have failed.
+-- index: the indexes of awa.open_steps; finished_jobs_failed_children; dlq_entries primary key
+-- bound: the failed descendants
+CREATE OR REPLACE FUNCTION awa.dead_descendants(p_workflows bigint[]) RETURNS SETOF bigint
+LANGUAGE sql STABLE SET enable_seqscan = off AS $$
+    WITH RECURSIVE failed(id, is_descendant, is_workflow) AS (
+        SELECT unnest(p_workflows), false, true
+        UNION
+        SELECT child.job_id, true, child.metadata ? '_awa_workflow'
+          FROM failed CROSS JOIN LATERAL awa.open_steps(ARRAY[failed.id]) step CROSS JOIN LATERAL (
+               SELECT child.job_id, child.state, child.metadata FROM awa.finished_jobs child
+                WHERE child.parent_step = step.step_id AND child.state <> 'completed'
+               OFFSET 0) child
+         WHERE failed.is_workflow AND child.state = 'failed'
+    )
+    SELECT failed.id FROM failed
+     WHERE failed.is_descendant
+       AND EXISTS (SELECT FROM awa.dlq_entries letter WHERE letter.job_id = failed.id OFFSET 0);
+$$;
