@@ -26,6 +26,8 @@ else:
 
 ADVANCE_MAX_ROWS: Final = 1_000
 KEY_MAX_CHARS: Final = 200
+UNWANTED_MAX_JOBS: Final = 1_000
+UNWANTED_MAX_PASSES: Final = 10
 
 
 async def send_signal(
@@ -90,6 +92,12 @@ async def losers(conn: Connection, parents: Mapping[int, int]) -> set[int]:
     """Return the children that have lost a race or timed out. `parents` has their workflows."""
     params = {"ids": int8_array(list(parents)), "workflows": int8_array(list(parents.values()))}
     return set(await run.value(conn, "workflows/losers", params))
+
+
+async def cancel_unwanted(conn: Connection) -> None:
+    """Cancel the waiting descendants of cancelled workflows, without waiting for the leader."""
+    params = {"limit": UNWANTED_MAX_JOBS, "max_passes": UNWANTED_MAX_PASSES}
+    await run.value(conn, "awa.cancel_unwanted_children", params)
 
 
 async def note_handlers_ended(conn: Connection, runtime_id: UUID, job_ids: list[int]) -> None:

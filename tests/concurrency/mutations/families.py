@@ -53,7 +53,7 @@ MUTATIONS = (
     ),
     Mutation(
         "cancelling children locks their workflow",
-        (Rewrite(CHORES, "FOR SHARE SKIP LOCKED", ""),),
+        (Rewrite(CHORES, "FOR KEY SHARE SKIP LOCKED", ""),),
         family_races.test_undo_waits_while_the_children_are_being_cancelled,
     ),
     Mutation(

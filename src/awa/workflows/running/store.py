@@ -31,6 +31,7 @@ from awa.core.support.waiting import Backoff
 from awa.core.tasks.prepare import NewJob
 from awa.workflows.journal import Entry, Journal, Signal, children_in_order, load_journals
 from awa.workflows.running.ancestor_keys import refuse_ancestor_keys
+from awa.workflows.running.cancel_jobs import with_published_options
 
 BATCH_MAX_WORKFLOWS: Final = 500
 # A fan-out with more children has a transaction of its own, so that it delays no other workflow.
@@ -206,6 +207,7 @@ class DatabaseStore:
     async def record(self, owner: Owner, entries: Sequence[Entry]) -> int | None:
         """Add entries and their children, all or none. Raises Conflict if the attempt has ended."""
         await refuse_ancestor_keys(self._pool, owner.job_id, entries)
+        entries = await with_published_options(self._pool, entries)
         jobs = [job for entry in entries for job in entry.jobs]
         if len(jobs) > BATCH_MAX_CHILDREN or (weight := _weight(entries)) > 1:
             async with connection(self._pool) as conn, conn.transaction():

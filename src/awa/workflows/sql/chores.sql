@@ -214,7 +214,7 @@ BEGIN
     ended := ARRAY(SELECT finished.job_id FROM awa.finished_jobs finished
                     WHERE finished.job_id = ANY (p_workflows)
                       AND nullif(finished.state, 'cancelled') IS NULL
-                      FOR SHARE SKIP LOCKED);
+                      FOR KEY SHARE SKIP LOCKED);
     PERFORM awa.pause_point('cascade.after_workflows');
     -- Reading again without a lock finds the workflows that were skipped.
     busy := ARRAY(SELECT finished.job_id FROM awa.finished_jobs finished
@@ -249,6 +249,75 @@ BEGIN
         SELECT running.lane_seq FROM awa.running_attempts(locked.rest) running));
     RETURN later || ARRAY(SELECT missed.job_id FROM awa.explain_not_waiting(locked.rest) missed
                            WHERE missed.reason IN ('claimed', 'locked'));
+END $$;
+
+-- Cancels the children whose attempts have just ended without a final outcome, if a chore is
+-- waiting to cancel them. Returns their ids.
+-- moves: available | scheduled | retryable | waiting_external -> cancelled
+-- index: workflow_chores (workflow_id, step_id); the primary keys of workflow_steps, last_attempts,
+--        callbacks and finished_jobs; the indexes of awa.cancel_children
+-- bound: the given rows
+-- No other transaction sees them wait. A worker would start them before the chore's next pass.
+CREATE OR REPLACE FUNCTION awa.cancel_returning_children(p_ended awa.ended_attempt[])
+RETURNS bigint[]
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    unwanted record;
+    ids bigint[] := '{}';
+BEGIN
+    FOR unwanted IN
+        SELECT chore.action, chore.is_undoable, array_agg(chore.workflow_id) AS workflows,
+               array_agg(child.job_id) AS ids
+          FROM unnest(p_ended) child CROSS JOIN LATERAL (
+               SELECT chore.workflow_id, chore.action, chore.is_undoable
+                 FROM awa.workflow_chores chore
+                WHERE chore.workflow_id = (SELECT step.workflow_id FROM awa.workflow_steps step
+                                            WHERE step.id = child.parent_step)
+                  AND chore.action IN ('cancel', 'abandon') AND chore.children @> child.job_id
+                OFFSET 0) chore
+         WHERE child.outcome IN ('retried', 'snoozed', 'returned', 'waiting')
+           -- awa.finish is about to end these itself.
+           AND NOT EXISTS (SELECT FROM awa.last_attempts last
+                            WHERE last.lane_seq = child.lane_seq OFFSET 0)
+           AND NOT EXISTS (SELECT FROM awa.callbacks callback
+                            WHERE callback.callback_id = child.callback_id
+                              AND callback.resolution IN ('complete', 'fail') OFFSET 0)
+         GROUP BY 1, 2 ORDER BY 1, 2
+    LOOP
+        IF unwanted.action = 'abandon' THEN
+            PERFORM awa.cancel_losing_children(unwanted.ids);
+        ELSE
+            PERFORM set_config('awa.follows_bulk', CASE WHEN unwanted.is_undoable THEN 'on' END,
+                               true);
+            PERFORM awa.cancel_children(unwanted.workflows, unwanted.ids);
+            PERFORM set_config('awa.follows_bulk', '', true);
+        END IF;
+        ids := ids || ARRAY(SELECT finished.job_id FROM awa.finished_jobs finished
+                             WHERE finished.job_id = ANY (unwanted.ids));
+    END LOOP;
+    RETURN ids;
+END $$;
+
+-- Passes pending cancellations on to the descendants of workflows, for a worker that is about to
+-- claim its first jobs. After a deploy, that can be before any leader has done so.
+-- moves: the moves of awa.cancel_children
+-- index: workflow_chores (due_at); the indexes of awa.do_child_chores
+-- bound: p_limit chores and children in each of p_max_passes passes, which each go one level down
+CREATE OR REPLACE FUNCTION awa.cancel_unwanted_children(p_limit int, p_max_passes int) RETURNS void
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
+DECLARE
+    -- No pause between two passes of a chore is longer.
+    latest constant timestamptz := clock_timestamp() + interval '1 minute';
+    chores bigint[];
+BEGIN
+    PERFORM awa.require_read_committed();
+    FOR pass IN 1 .. p_max_passes LOOP
+        chores := ARRAY(SELECT chore.id FROM awa.workflow_chores chore
+                         WHERE chore.due_at <= latest AND chore.action IN ('cancel', 'abandon')
+                         LIMIT p_limit FOR UPDATE SKIP LOCKED);
+        EXIT WHEN chores = '{}' OR awa.do_child_chores(chores, p_limit) = 0;
+    END LOOP;
 END $$;
 
 -- Restores the children that were cancelled with their workflow. For a retry, the other failed and

@@ -103,6 +103,7 @@ DECLARE
 BEGIN
     IF workflows = '{}' THEN RETURN; END IF;
     PERFORM awa.hasten_chores(workflows);
+    INSERT INTO awa.workflow_inbox (workflow_id) SELECT unnest(workflows);  -- for their progress
     INSERT INTO awa.workflow_chores (workflow_id, step_id, action, children, is_undoable)
     SELECT step.workflow_id, step.step_id, 'cancel', step.children, awa.is_undoable()
       FROM awa.open_steps(workflows) step;

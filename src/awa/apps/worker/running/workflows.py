@@ -13,6 +13,7 @@ from awa.apps.worker.support.workflow_parts import (
     AWAITS_KEY,
     PARENT_KEY,
     advance,
+    cancel_unwanted,
     cancelled,
     losers,
     note_handlers_ended,
@@ -82,6 +83,15 @@ async def advance_after(pool: Pool, ended: Iterable[Attempt]) -> None:
                 await advance(conn, ids)
         except AwaError as problem:
             log.warning("waking workflows failed and is left to the leader: %s", problem)
+
+
+async def cancel_unwanted_children(pool: Pool) -> None:
+    """Keep a starting worker from running children whose workflow was cancelled meanwhile."""
+    try:
+        async with connection(pool) as conn:
+            await cancel_unwanted(conn)
+    except AwaError as problem:
+        log.warning("cancelling the children of workflows is left to the leader: %s", problem)
 
 
 def is_in_workflow(attempt: Attempt) -> bool:

@@ -17,7 +17,13 @@ if TYPE_CHECKING:
     from awa.workflows.running.continuation import Continued, ResultClasses
     from awa.workflows.running.store import DatabaseStore, Owner, RunnableStep, Store
     from awa.workflows.running.worker_store import WorkerStore
-    from awa.workflows.service import advance, cancelled, losers, note_handlers_ended
+    from awa.workflows.service import (
+        advance,
+        cancel_unwanted,
+        cancelled,
+        losers,
+        note_handlers_ended,
+    )
     from awa.workflows.values.job_results import notes_of_change
 else:
     __getattr__, __dir__ = lazy.exports(
@@ -31,7 +37,13 @@ else:
             "awa.workflows.running.continuation": ["Continued", "ResultClasses"],
             "awa.workflows.running.store": ["DatabaseStore", "Owner", "RunnableStep", "Store"],
             "awa.workflows.running.worker_store": ["WorkerStore"],
-            "awa.workflows.service": ["advance", "cancelled", "losers", "note_handlers_ended"],
+            "awa.workflows.service": [
+                "advance",
+                "cancel_unwanted",
+                "cancelled",
+                "losers",
+                "note_handlers_ended",
+            ],
             "awa.workflows.values.job_results": ["notes_of_change"],
         },
     )
@@ -50,6 +62,7 @@ __all__ = [
     "WaitFailed",
     "WorkerStore",
     "advance",
+    "cancel_unwanted",
     "cancelled",
     "losers",
     "note_handlers_ended",

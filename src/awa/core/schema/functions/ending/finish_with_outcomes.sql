@@ -24,6 +24,7 @@ DECLARE
     has_concurrency_keys boolean;
     has_children boolean;
     has_last_jobs boolean;
+    cancelled bigint[];
 BEGIN
     -- 2. Keep the attempts that still belong to the caller, and decide their final outcomes.
     WITH reports AS MATERIALIZED (
@@ -131,6 +132,13 @@ BEGIN
         PERFORM awa.add_interruption_event(j.kind, array_agg(j.job_id ORDER BY j.job_id),
                                            array_agg(DISTINCT j.queue))
            FROM unnest(ended) j WHERE awa.goes_last(j.new_metadata) GROUP BY j.kind;
+    END IF;
+    IF has_children AND outcomes && '{retried,snoozed,returned,waiting}' THEN
+        cancelled := awa.cancel_returning_children(ended);
+        RETURN QUERY SELECT j.lane_seq, CASE WHEN j.job_id = ANY (cancelled) THEN 'cancelled'
+                                             ELSE awa.state_after(j.outcome) END
+                       FROM unnest(ended) j;
+        RETURN;
     END IF;
     RETURN QUERY SELECT j.lane_seq, awa.state_after(j.outcome) FROM unnest(ended) j;
 END $$;
