@@ -211,8 +211,8 @@ async def test_callback_that_ends_a_workflow_passes_the_key_on(shop, versions, r
 
 @pytest.mark.parametrize("depth", [0, 2])
 @pytest.mark.parametrize("limit", [1, 5])
-async def test_child_with_the_key_of_an_ancestor_is_refused(shop, depth, limit):
-    @shop.client.task(concurrency_key="s3cr3t", concurrency_limit=limit)
+async def test_child_whose_only_permit_an_ancestor_has_is_refused(shop, depth, limit):
+    @shop.client.task(concurrency_key="s3cr3t")
     async def extract() -> None: ...
 
     @shop.client.workflow
@@ -228,6 +228,20 @@ async def test_child_with_the_key_of_an_ancestor_is_refused(shop, depth, limit):
     assert "s3cr3t" not in str(error)
     assert (await shop.state(top.id), await shop.ids("extract")) == ("failed", [])
     assert await rows(shop.conn, PERMITS) == []
+
+
+@pytest.mark.parametrize(("levels", "state"), [(2, "completed"), (3, "failed")])
+async def test_children_share_the_key_of_their_ancestors_while_permits_are_free(
+    shop, levels, state
+):
+    @shop.client.workflow(concurrency_key="provider", concurrency_limit=3)
+    async def descend(levels: int) -> None:
+        if levels:
+            await descend.run(levels - 1)
+
+    top = await descend.enqueue(levels)
+    await drain(shop.client)
+    assert await shop.state(top.id) == state
 
 
 async def test_refusal_cannot_be_caught_before_a_step(shop):

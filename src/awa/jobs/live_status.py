@@ -3,7 +3,7 @@
 from datetime import datetime
 from typing import Final, TypedDict, cast
 
-from awa import queues
+from awa import queues, workflows
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine import change as engine
@@ -18,6 +18,7 @@ class Wait(queues.Place):
 
     queue: queues.QueueStatus
     holders: list[int]
+    awaited_signals: list[workflows.AwaitedSignal]
 
 
 class StackFrame(TypedDict):
@@ -44,10 +45,17 @@ async def wait_of(conn: Connection, job: Row) -> Wait | None:
         return None
     queue, place = status
     holders: list[Row] = []
+    signals: list[Row] = []
     if job["state"] == "available" and place["ahead"] is None and place["reason"] is None:
         params = {"id": job["id"], "limit": HOLDERS_MAX_JOBS}
         holders = await run.rows(conn, "jobs/key_holders", params)
-    return {**place, "queue": queue, "holders": [row["job_id"] for row in holders]}
+        signals = await run.rows(conn, "jobs/signals_holding_key", params) if holders else []
+    return {
+        **place,
+        "queue": queue,
+        "holders": [row["job_id"] for row in holders],
+        "awaited_signals": list(map(workflows.awaited_signal, signals)),
+    }
 
 
 async def request_stack(conn: Connection, job_id: int) -> None:

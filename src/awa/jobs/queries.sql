@@ -96,14 +96,18 @@ SELECT j.id, j.kind, j.queue, j.state, j.priority, j.attempt, j.max_attempts, j.
 -- index: deferred_jobs and concurrency_admissions primary keys
 -- bound: the admitted jobs of one key
 -- params: id, limit
-SELECT a.job_id
-  FROM awa.deferred_jobs d, awa.used_permits(d.concurrency_key) a
- WHERE d.job_id = %(id)s
-UNION
-SELECT c.job_id FROM awa.deferred_jobs d, awa.current_of_key(d.concurrency_key) c(job_id)
- WHERE d.job_id = %(id)s AND c.job_id <> d.job_id
- ORDER BY job_id
+SELECT h.job_id FROM awa.deferred_jobs d, awa.key_holders(d.concurrency_key) h
+ WHERE d.job_id = %(id)s AND h.job_id <> d.job_id
+ ORDER BY h.job_id
  LIMIT %(limit)s
+
+
+-- name: signals_holding_key
+-- Returns the workflows that wait for a signal while they hold the key for which a job waits.
+-- index: deferred_jobs primary key; the indexes of awa.signals_holding_key
+-- params: id, limit
+SELECT s.* FROM awa.deferred_jobs d, awa.signals_holding_key(d.concurrency_key, %(limit)s::int) s
+ WHERE d.job_id = %(id)s
 
 
 -- name: line_obstacles

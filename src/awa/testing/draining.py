@@ -37,6 +37,7 @@ from awa.testing import django
 from awa.testing.clock import Clock
 from awa.testing.operations import finish_operations
 from awa.testing.running import Ran, attempted, build_result
+from awa.workflows.deadlocks import break_deadlocks
 from awa.workflows.maintenance_tasks import do_chores, undo_s_of
 from awa.workflows.service import advance_unread
 
@@ -177,7 +178,8 @@ async def _next(
                 if claimed.jobs:
                     return Attempt(clock.as_claimed(claimed.jobs[0]), ledger, monotonic())
                 more = claimed.more
-    return None
+        failed, _ = await break_deadlocks(conn)
+    return await _next(client, ledger, queues, clock) if failed else None
 
 
 async def _advance_workflows(conn: Connection, clock: Clock, settings: Settings) -> None:

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 from awa.core import lazy
 
 if TYPE_CHECKING:
-    from awa.workflows.blockers import blocker
+    from awa.workflows.blockers import AwaitedSignal, awaited_signal, blocker
     from awa.workflows.definition import AWAITS_KEY
     from awa.workflows.hidden import hidden_steps
     from awa.workflows.metrics import health_query, set_gauges
@@ -30,7 +30,7 @@ else:
     __getattr__, __dir__ = lazy.exports(
         globals(),
         {
-            "awa.workflows.blockers": ["blocker"],
+            "awa.workflows.blockers": ["AwaitedSignal", "awaited_signal", "blocker"],
             "awa.workflows.definition": ["AWAITS_KEY"],
             "awa.workflows.hidden": ["hidden_steps"],
             "awa.workflows.metrics": ["health_query", "set_gauges"],
@@ -58,9 +58,11 @@ __all__ = [
     "AWAITS_KEY",
     "DEAD_LETTERS_MAX_JOBS",
     "PAGE_STEPS",
+    "AwaitedSignal",
     "Step",
     "WorkflowDetail",
     "add_waits",
+    "awaited_signal",
     "blocker",
     "dead_letters_of",
     "get",

@@ -40,6 +40,27 @@ def blocker(row: Mapping[str, Any]) -> Blocker:
     }
 
 
+class AwaitedSignal(TypedDict):
+    """A workflow that holds a concurrency key while it waits for a signal."""
+
+    job_id: int
+    receiver_id: Annotated[int, "the workflow itself, or the descendant that needs the signal"]
+    signals: list[str]
+    description: str
+
+
+def awaited_signal(row: Mapping[str, Any]) -> AwaitedSignal:
+    """Describe a row of `awa.signals_holding_key`."""
+    receiver = "it" if row["receiver_id"] == row["job_id"] else f"job {row['receiver_id']} below it"
+    return {
+        "job_id": row["job_id"],
+        "receiver_id": row["receiver_id"],
+        "signals": row["signals"],
+        "description": f"The workflow {row['job_id']} ({row['kind']}) keeps the key while "
+        f"{receiver} waits for the signal {' or '.join(row['signals'])}.",
+    }
+
+
 async def blockers_of(conn: Connection, job_id: int) -> list[Blocker]:
     """Return one descendant for each reason, the most pressing first."""
     params = {"workflow": job_id, "max_steps": EXAMINED_MAX_STEPS}

@@ -6,8 +6,9 @@ from typing import Final
 
 from awa.core.db import run
 from awa.core.db.run import Connection
-from awa.core.engine.maintaining.leases import MaintenanceTask, RunOnce
+from awa.core.engine.maintaining.leases import ONCE, MaintenanceTask, RunOnce
 from awa.core.settings import Settings, is_set
+from awa.workflows.deadlocks import DeadlockBreaker
 from awa.workflows.service import ADVANCE_MAX_ROWS, advance_unread
 
 CHORES_MAX_ROWS: Final = 1_000
@@ -22,6 +23,7 @@ def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
         MaintenanceTask(
             "workflow-chores", 0.2, CHORES_MAX_ROWS // 10, partial(do_chores, settings=settings)
         ),
+        MaintenanceTask("key-deadlocks", 1.0, ONCE, DeadlockBreaker()),
         MaintenanceTask("workflow-retention", 60.0, 1, _orphan_finder()),
     ]
 

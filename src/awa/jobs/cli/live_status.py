@@ -130,16 +130,17 @@ def _about_wait(wait: live_status.Wait) -> Iterator[str]:
     is_stopped = queue["obstacle"] in queues.STOPPING
     if (is_stopped or wait["ahead"]) and (words := queues.about_obstacle(queue["queue"], queue)):
         yield words
-    if is_stopped:
-        return
     if holders := wait["holders"]:
         noun = plural("job", len(holders))
         yield f"Its concurrency key is held by the {noun} {', '.join(map(str, holders))}."
+        yield from (signal["description"] for signal in wait["awaited_signals"])
+    elif is_stopped:
+        return
     elif wait["reason"] == "unknown_kind":
         yield f"None of the workers of the queue {queue['queue']} knows its kind."
     elif wait["ahead"] is None:
         yield "It is waiting."
     else:
         yield f"Jobs ahead of it: {counted(wait['ahead'])}."
-    if wait["starts_in_s"]:
+    if wait["starts_in_s"] and not is_stopped:
         yield f"At the current rate, it starts in {roughly(wait['starts_in_s'])}."

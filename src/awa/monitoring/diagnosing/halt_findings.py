@@ -1,4 +1,4 @@
-"""Findings about concurrency keys that a failure or a handler has blocked.
+"""Findings about concurrency keys that a failure, a handler or a missing signal has blocked.
 
 They name jobs instead of keys, because a key may be made of a secret.
 """
@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Any, Final
 
+from awa import workflows
 from awa.core.command import Command
 from awa.core.db.reading import Query
 from awa.core.db.run import Row
@@ -20,6 +21,8 @@ EXAMINED_MAX_KEYS: Final = 2_000
 LISTED_MAX_JOBS: Final = 50
 # One or two failed attempts are normal, unless the key has waited long for the next.
 FAILURES_MIN: Final = 3
+SIGNAL_WAIT_S: Final = 60
+SIGNAL_MAX_KEYS: Final = 200
 
 
 def query() -> Query[Any]:
@@ -33,6 +36,40 @@ def query() -> Query[Any]:
         "wait_s": LONG_WAIT_S,
     }
     return Query("diagnosing/blocked_keys", params, list)
+
+
+def signals_query() -> Query[Any]:
+    """Return the query for `about_signals`."""
+    params = {
+        "max_rows": SEPARATE_MAX,
+        "keys_max": EXAMINED_MAX_KEYS,
+        "late_max": SIGNAL_MAX_KEYS,
+        "ids_max": LISTED_MAX_JOBS,
+        "wait_s": SIGNAL_WAIT_S,
+    }
+    return Query("diagnosing/keys_awaiting_signals", params, list)
+
+
+def about_signals(groups: list[Row]) -> Iterator[Finding]:
+    """Report the workflows that keep other jobs from their keys while they wait for a signal."""
+    for group in groups:
+        signal = " or ".join(group["signals"])
+        detail = f"{workflows.awaited_signal(group)['description']} Job {group['waiting_id']} "
+        detail += "has waited for that key for over a minute."
+        if others := group["workflows"] - 1:
+            detail += f" The same goes for at least {quantity(others, 'more workflow')}."
+        yield Finding(
+            "key_awaits_signal",
+            Severity.WARNING,
+            f"Jobs wait behind the workflow {group['kind']}, which waits for the signal {signal}",
+            detail,
+            "They start when the workflow has ended. If one of them is meant to send the signal, "
+            "it needs another key.",
+            f"awa workflow show {group['job_id']}",
+            subject=f"{group['kind']} {signal}",
+            kind=group["kind"],
+            job_id=group["job_id"],
+        )
 
 
 def about_halts(groups: list[Row]) -> Iterator[Finding]:

@@ -40,3 +40,25 @@ SELECT c.reason, c.cause, c.error, c.keys, c.job_id, c.failures, c.kinds, c.queu
                 LIMIT %(count_max)s) b) AS behind
   FROM causes c
  ORDER BY c.keys DESC, c.job_id
+
+
+-- name: keys_awaiting_signals
+-- Returns, by kind and signals, the workflows that wait for a signal while jobs have waited long for
+-- their keys, with the oldest of these workflows and a job behind it.
+-- index: the indexes of awa.parked_keys and awa.signals_holding_key
+-- bound: keys_max keys, of which late_max are examined; ids_max jobs and holders for each key
+-- params: keys_max, late_max, ids_max, wait_s, max_rows
+WITH late AS MATERIALIZED (
+    SELECT k.key, waiting.job_id FROM awa.parked_keys(NULL, %(keys_max)s::int) k
+     CROSS JOIN LATERAL (
+           SELECT p.job_id
+             FROM (SELECT d.job_id, d.deferred_at FROM awa.deferred_jobs d
+                    WHERE d.concurrency_key = k.key AND d.state = 'available' AND d.held_by IS NULL
+                    ORDER BY d.priority, d.job_id LIMIT %(ids_max)s) p
+            WHERE p.deferred_at < now() - make_interval(secs => %(wait_s)s) LIMIT 1) waiting
+     LIMIT %(late_max)s
+)
+SELECT DISTINCT ON (s.kind, s.signals) s.*, late.job_id AS waiting_id,
+       count(*) OVER (PARTITION BY s.kind, s.signals) AS workflows
+  FROM late, awa.signals_holding_key(late.key, %(ids_max)s::int) s
+ ORDER BY s.kind, s.signals, s.job_id LIMIT %(max_rows)s

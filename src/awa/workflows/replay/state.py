@@ -69,6 +69,8 @@ class Replay:
     `clock` returns the database's time in seconds, and timers up to `due_s` count as expired.
     """
 
+    may_give_up = False  # any branch waits in `awa.first` or in a timeout
+
     def __init__(
         self,
         workflow: Workflow,

@@ -1,4 +1,4 @@
-"""A workflow keeps its concurrency key until it ends, so no job that it waits for can have it."""
+"""Refuse a child whose ancestors keep all permits of its concurrency key, since it can't start."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
@@ -24,21 +24,23 @@ def workflow_mark(metadata: Mapping[str, Any]) -> object:
 
 
 async def refuse_ancestor_keys(pool: Pool, workflow_id: int, entries: Sequence[Entry]) -> None:
-    """Raise WorkflowError if a new child has the key of this workflow or of an ancestor."""
+    """Raise WorkflowError if a new child needs a permit that only an ancestor could free."""
     steps = {
-        key: entry.key
+        (key, job.options.get("concurrency_limit", 1)): entry.key
         for entry in entries
         for job in entry.jobs
         if (key := job.options.get("concurrency_key")) is not None
     }
     if not steps:
         return
-    params = {"workflow": workflow_id, "keys": list(steps)}
+    keys, limits = map(list, zip(*steps, strict=True))
+    params = {"workflow": workflow_id, "keys": keys, "limits": limits}
     async with connection(pool) as conn:
         ancestor = await run.row(conn, "awa.ancestor_with_key", params)
     if ancestor is not None:  # the error doesn't name the key, which may be made of a secret
+        step = next(step for (key, _), step in steps.items() if key == ancestor["key"])
         raise WorkflowError(
-            f"step {steps[ancestor['key']]} can't start: it has the same concurrency key as the "
+            f"step {step} can't start: it has the same concurrency key as the "
             f"workflow {ancestor['kind']} (job {ancestor['job_id']}), which keeps the key until it "
             "ends, so they would wait for each other forever",
             hint="if the key limits capacity, put it only on the children, and enqueue the "

@@ -354,6 +354,8 @@ class _Attempt:
             awaits["lost"] = list(replay.lost)
         if replay.is_racing:
             awaits["race"] = True
+        elif replay.may_give_up and replay.awaited_steps:
+            awaits["may_give_up"] = True
         if replay.awaited_gather is not None:
             awaits["gather"] = replay.awaited_gather
         elif is_of_gather(self._job.progress):

@@ -84,6 +84,7 @@ def _conclude(replay: Replay, root: Branch) -> None:
             wait.note_awaited(replay)
         if (deadline := replay.events.deadlines.first()) is not None:
             replay.wake_at(deadline.end_s)
+        replay.may_give_up = deadline is not None or replay.open_races > 0
         return
     # The next attempt goes on in a block whose timeout has ended this one.
     replay.events.deadlines.limit_tries(replay, root)

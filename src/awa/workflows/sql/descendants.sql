@@ -21,42 +21,61 @@ BEGIN
         SELECT coalesce(range_agg(runs.ids), '{}') FROM runs);
 END $$;
 
--- Returns the nearest workflow, from this one upwards, that keeps one of these concurrency keys until
--- it ends, and the key. A failed workflow counts, because a retry would take its key again.
+-- Returns this workflow and those above it that keep a concurrency key, the nearest first. A failed
+-- workflow counts, because a retry would take its key again. The state is null in a lane.
 -- index: ready_entries (job_id); deferred_jobs, finished_jobs and workflow_steps primary keys
 -- bound: the ancestors
 -- The ring may have older rows of a job. During its first attempt, a workflow's row has no mark yet.
-CREATE OR REPLACE FUNCTION awa.ancestor_with_key(p_workflow bigint, p_keys text[])
-RETURNS TABLE (job_id bigint, kind text, key text)
+CREATE OR REPLACE FUNCTION awa.keyed_ancestors(p_workflow bigint)
+RETURNS TABLE (job_id bigint, kind text, state text, key text, permits int, has_turn boolean)
 LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
+    ancestor bigint := p_workflow;
     workflow record;
 BEGIN
-    job_id := p_workflow;
-    WHILE job_id IS NOT NULL LOOP
+    WHILE ancestor IS NOT NULL LOOP
         SELECT * INTO workflow FROM (
-            SELECT d.kind, d.concurrency_key, d.metadata, d.parent_step FROM awa.deferred_jobs d
-             WHERE d.job_id = ancestor_with_key.job_id
+            SELECT d.kind, d.state, d.concurrency_key, d.concurrency_limit, d.has_turn, d.metadata,
+                   d.parent_step
+              FROM awa.deferred_jobs d WHERE d.job_id = ancestor
             UNION ALL
-            SELECT f.kind, CASE f.state WHEN 'failed' THEN f.concurrency_key END, f.metadata,
-                   f.parent_step
-              FROM awa.finished_jobs f WHERE f.job_id = ancestor_with_key.job_id
+            SELECT f.kind, f.state, CASE f.state WHEN 'failed' THEN f.concurrency_key END,
+                   f.concurrency_limit, NULL, f.metadata, f.parent_step
+              FROM awa.finished_jobs f WHERE f.job_id = ancestor
             UNION ALL
-            (SELECT r.kind, r.concurrency_key, r.metadata, r.parent_step FROM awa.ready_entries r
-              WHERE r.job_id = ancestor_with_key.job_id ORDER BY r.lane_seq + 0 DESC LIMIT 1)) job
+            (SELECT r.kind, NULL, r.concurrency_key, r.concurrency_limit, NULL, r.metadata,
+                    r.parent_step
+               FROM awa.ready_entries r WHERE r.job_id = ancestor
+              ORDER BY r.lane_seq + 0 DESC LIMIT 1)) job
          LIMIT 1;
-        IF workflow.concurrency_key = ANY (p_keys) AND awa.keeps_key(
-               '{"_awa_workflow": true}' || coalesce(workflow.metadata, '{}'), 1) THEN
-            kind := workflow.kind;
-            key := workflow.concurrency_key;
-            RETURN NEXT;
-            RETURN;
+        IF workflow.concurrency_key IS NOT NULL AND (
+               awa.is_sequential(workflow.concurrency_key, workflow.metadata)
+               OR awa.keeps_key('{"_awa_workflow": true}' || coalesce(workflow.metadata, '{}'), 1))
+        THEN
+            RETURN QUERY SELECT ancestor, workflow.kind, workflow.state, workflow.concurrency_key,
+                                workflow.concurrency_limit::int, workflow.has_turn IS TRUE;
         END IF;
-        job_id := (SELECT step.workflow_id FROM awa.workflow_steps step
-                    WHERE step.id = workflow.parent_step);
+        ancestor := (SELECT step.workflow_id FROM awa.workflow_steps step
+                      WHERE step.id = workflow.parent_step);
     END LOOP;
 END $$;
+
+-- Returns the nearest workflow, from this one upwards, whose key leaves no permit for a new child,
+-- and the key.
+-- index: the indexes of awa.keyed_ancestors
+-- params: the workflow; the keys of its new children, and their limits (null: 1)
+CREATE OR REPLACE FUNCTION awa.ancestor_with_key(p_workflow bigint, p_keys text[],
+                                                 p_limits int[] DEFAULT NULL)
+RETURNS TABLE (job_id bigint, kind text, key text)
+LANGUAGE sql STABLE AS $$
+    SELECT above.job_id, above.kind, above.key
+      FROM (SELECT ancestor.*, count(*) OVER (PARTITION BY ancestor.key) AS used
+              FROM awa.keyed_ancestors(p_workflow) ancestor) above
+      JOIN unnest(p_keys, p_limits) child(key, permits) ON child.key = above.key
+     WHERE above.used >= coalesce(child.permits, 1)
+     ORDER BY above.job_id DESC LIMIT 1;
+$$;
 
 -- Returns the given jobs that have a journal. The metadata doesn't show this, because a workflow
 -- that was enqueued from SQL is only marked at the end of an attempt.

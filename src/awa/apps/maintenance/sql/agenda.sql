@@ -68,6 +68,8 @@ SELECT extract(epoch FROM (
                 THEN 'lane-kinds' END,
            CASE WHEN NOT EXISTS (SELECT FROM awa.cron_jobs)
                      AND NOT EXISTS (SELECT FROM awa.cron_declarations)
-                THEN 'cron-retirement' END], NULL) AS needless
+                THEN 'cron-retirement' END,
+           CASE WHEN (SELECT true FROM awa.parked_jobs LIMIT 1) IS NULL
+                THEN 'key-deadlocks' END], NULL) AS needless
   FROM (SELECT clock_timestamp() AS now OFFSET 0) k;
 END $$;

@@ -318,6 +318,22 @@ BEGIN
     PERFORM awa.announce_jobs(q) FROM unnest(queues) q;
 END $$;
 
+-- Returns the first keys after this one (null: from the start) for which jobs wait. It is inlined.
+-- index: deferred_jobs (concurrency_key, priority, job_id)
+-- bound: one probe for each key
+CREATE OR REPLACE FUNCTION awa.parked_keys(p_after text, p_limit int) RETURNS TABLE (key text)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    WITH RECURSIVE parked(key, n) AS (
+        SELECT min(d.concurrency_key), 1 FROM awa.parked_jobs d
+         WHERE d.concurrency_key > coalesce(p_after, '')
+        UNION ALL
+        SELECT (SELECT min(d.concurrency_key) FROM awa.parked_jobs d
+                 WHERE d.concurrency_key > p.key), p.n + 1
+          FROM parked p WHERE p.key IS NOT NULL AND p.n < p_limit
+    )
+    SELECT p.key FROM parked p WHERE p.key IS NOT NULL;
+END;
+
 -- Finds keys with parked jobs and free permits, and admits those jobs. This catches permits that
 -- were locked when they were wanted, or freed when no job was parked.
 -- moves: available (parked) -> available
@@ -335,19 +351,11 @@ BEGIN
     PERFORM awa.require_read_committed();
     -- A leader of a release without rules calls this function while jobs are held.
     PERFORM awa.release_held(awa.admissions_max());
-    WITH RECURSIVE parked(key, n) AS (
-        SELECT min(d.concurrency_key), 1 FROM awa.parked_jobs d
-         WHERE (p_after IS NULL OR d.concurrency_key > p_after)
-        UNION ALL
-        SELECT (SELECT min(d.concurrency_key) FROM awa.parked_jobs d
-                 WHERE d.concurrency_key > p.key), p.n + 1
-          FROM parked p WHERE p.key IS NOT NULL AND p.n < p_keys_max
-    )
     SELECT array_agg(p.key ORDER BY p.key) FILTER (WHERE f.concurrency_limit > (
                SELECT count(*) FROM awa.concurrency_admissions a WHERE a.key = p.key)),
            CASE WHEN count(p.key) >= p_keys_max THEN max(p.key) END
       INTO keys, last_key
-      FROM parked p
+      FROM awa.parked_keys(p_after, p_keys_max) p
      CROSS JOIN LATERAL (SELECT d.concurrency_limit FROM awa.parked_jobs d
                           WHERE d.concurrency_key = p.key
                           ORDER BY d.priority, d.job_id LIMIT 1) f;

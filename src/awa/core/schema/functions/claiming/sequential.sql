@@ -174,6 +174,17 @@ LANGUAGE sql STABLE
     RETURN coalesce((SELECT min(a.job_id) FROM awa.concurrency_admissions a WHERE a.key = p_key),
                     awa.first_in_line(p_key));
 
+-- Returns the jobs that use the permits of a key, and the one whose turn it is.
+-- index: the indexes of awa.used_permits and awa.first_in_line
+CREATE OR REPLACE FUNCTION awa.key_holders(p_key text) RETURNS TABLE (job_id bigint)
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN QUERY
+    SELECT a.job_id FROM awa.used_permits(p_key) a
+    UNION
+    SELECT c.id FROM awa.current_of_key(p_key) c(id) WHERE c.id IS NOT NULL;
+END $$;
+
 -- Locks the job that is first in line if it is parked with this key, and returns whether it did. A
 -- job that an operation is about to cancel or erase stays parked. Otherwise, each chunk of the
 -- operation would start the first job of the next chunk.
