@@ -9,6 +9,7 @@ from awa.core.telemetry.metrics import Gauge
 RETRYABLE_MAX_ROWS: Final = 10_000
 WAITING_MAX_WORKFLOWS: Final = 20
 REJECTIONS_MAX_ROWS: Final = 1_000
+KEY_WAIT_S: Final = 60
 
 _unread_s = Gauge(
     "awa_workflow_oldest_event_seconds",
@@ -25,12 +26,14 @@ _changed = Gauge(
 
 def health_query(max_waiting: int = WAITING_MAX_WORKFLOWS) -> Query[Row]:
     """Return the query for `unread_s`, for the numbers of `changed` workflows by kind, for the
-    descendants by which the oldest waiting workflows are `blocked`, and for `rejected` signals.
+    descendants by which the oldest waiting workflows are `blocked`, for `keyless` failed workflows
+    whose children wait, and for `rejected` signals.
     """
     params = {
         "max_rows": RETRYABLE_MAX_ROWS,
         "max_waiting": max_waiting,
         "max_rejections": REJECTIONS_MAX_ROWS,
+        "key_wait_s": KEY_WAIT_S,
     }
     return Query("workflows/health", params, only)
 

@@ -92,7 +92,7 @@ SELECT awa.end_outlasting(ARRAY(
 -- Makes the chores due that wait for cancellations, for a test that doesn't wait for another pass.
 -- index: none; a test has few chores
 UPDATE awa.workflow_chores c SET due_at = c.added_at
- WHERE c.action IN ('abandon', 'compensate', 'release')
+ WHERE c.action IN ('abandon', 'await', 'compensate', 'regain', 'release')
 
 
 -- name: advance

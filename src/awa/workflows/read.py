@@ -418,9 +418,11 @@ async def waits(conn: Connection, job_ids: Sequence[int]) -> dict[int, Wait]:
     params = {"ids": int8_array(list(job_ids))}
     found = {row["job_id"]: _wait(row) for row in await run.rows(conn, "workflows/waits", params)}
     for row in await run.rows(conn, "workflows/window_waits", params):
-        limit = f"workflow {row['workflow_id']} runs {quantity(row['places'], 'call')} at a time"
+        cause = f"workflow {row['workflow_id']} runs {quantity(row['places'], 'call')} at a time"
+        if row["keyless_id"] is not None:
+            cause = f"workflow {row['keyless_id']} must get its concurrency key first"
         found[row["job_id"]] = {
-            "description": f"Waiting for its turn: {limit}",
+            "description": f"Waiting for its turn: {cause}",
             "children": 0,
             "open_children": 0,
             "signals": [],

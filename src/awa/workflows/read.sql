@@ -82,10 +82,13 @@ SELECT d.job_id, d.metadata #> '{_awa_awaits,signals}' AS signals,
 
 
 -- name: window_waits
--- Returns the workflow and the limit of each of these jobs that waits for a place in a window.
--- index: deferred_jobs primary key; the indexes of awa.window_of
+-- Returns the workflow and the limit of each of these jobs that waits for a place in a window, and
+-- the highest workflow above it that lacks its concurrency key.
+-- index: deferred_jobs primary key; the indexes of awa.window_of and awa.ancestors_without_key
 -- params: ids
-SELECT d.job_id, w.workflow_id, w.places
+SELECT d.job_id, w.workflow_id, w.places,
+       (SELECT min(a.job_id) FROM awa.ancestors_without_key(w.workflow_id) a WHERE NOT a.is_kept)
+           AS keyless_id
   FROM awa.deferred_jobs d, awa.window_of(d.job_id, d.parent_step) w
  WHERE d.job_id = ANY (%(ids)b::bigint[]) AND awa.awaits_turn(d.parent_step, d.run_at)
 
@@ -133,6 +136,14 @@ WITH unread AS (
       FROM oldest_waiting w
      CROSS JOIN LATERAL (SELECT * FROM awa.blocking_jobs(w.job_id, 50) x
                           WHERE x.reason NOT IN ('signal', 'callback') LIMIT 1) b
+), keyless AS (
+    -- The failed workflows whose children have long waited for their key, because it is never free.
+    SELECT DISTINCT a.job_id
+      FROM (SELECT c.workflow_id FROM (SELECT * FROM awa.workflow_chores x
+                                        ORDER BY x.due_at LIMIT %(max_rows)s) c
+             WHERE c.action = 'regain' AND c.added_at < now() - make_interval(secs => %(key_wait_s)s)
+             LIMIT %(max_waiting)s) c, awa.ancestors_without_key(c.workflow_id) a
+     WHERE a.state = 'failed' AND NOT a.is_kept
 ), latest_rejections AS (
     SELECT s.*, count(*) OVER () AS examined,
            substr(awa.step_name(s.key), length('receive:') + 1) AS signal
@@ -158,6 +169,7 @@ WITH unread AS (
 SELECT (SELECT u.age_s FROM unread u) AS unread_s,
        (SELECT coalesce(jsonb_object_agg(c.kind, c.jobs), '{}') FROM changed c) AS changed,
        (SELECT coalesce(jsonb_agg(b.blocker), '[]') FROM blocked b) AS blocked,
+       ARRAY(SELECT k.job_id FROM keyless k ORDER BY k.job_id) AS keyless,
        (SELECT coalesce(jsonb_agg(r ORDER BY r.kind, r.signal), '[]') FROM rejected r) AS rejected
 
 

@@ -7,7 +7,7 @@ from typing import Final
 from awa import rules, workflows
 from awa.core.db.run import Row
 from awa.core.units.formatting import format_span, quantity
-from awa.monitoring.findings import Finding, Severity
+from awa.monitoring.findings import Finding, Severity, some
 
 # The leader reads these events five times a second.
 UNREAD_MAX_S: Final = 30
@@ -45,6 +45,8 @@ def about_workflows(
             subject=kind,
             kind=kind,
         )
+    if keyless := health.get("keyless"):
+        yield _keyless(keyless)
     yield from map(_rejected, health.get("rejected", ()))
     by_kind: dict[str, list[Row]] = defaultdict(list)
     for row in health["blocked"]:
@@ -69,6 +71,19 @@ def about_workflows(
             job_id=blocked[0]["workflow_id"],
             subject=kind,
         )
+
+
+def _keyless(job_ids: list[int]) -> Finding:
+    return Finding(
+        "children_await_key",
+        Severity.WARNING,
+        "Children of failed workflows wait for a concurrency key",
+        "They start when their workflow's key is free, and other jobs have used it for over a "
+        f"minute. The workflows: {some([str(job_id) for job_id in job_ids])}.",
+        "A failed workflow doesn't queue for its key. If you retry it, it does.",
+        f"awa workflow show {job_ids[0]}",
+        job_id=job_ids[0],
+    )
 
 
 def _rejected(row: Row) -> Finding:

@@ -9,7 +9,8 @@
 --   wake        check a workflow when the time to undo a child's cancellation has passed
 --   compensate  enqueue the jobs of awa.on_cancel (on_cancel.sql)
 --   outlast     wait until a handler has stopped (outlast_handlers.sql)
---   release     free a cancelled workflow's key when its children have stopped (the same file)
+--   release     free an ended workflow's key when its children have stopped (the same file)
+--   regain      start children when the workflows above them have their keys (regain_keys.sql)
 --   delete      delete a journal (delete_journals.sql)
 --
 -- The first five go through their `children` in passes. `after` is the last id that the current
@@ -47,8 +48,9 @@ BEGIN
                AS undoable,
            array_agg(locked.id) FILTER (WHERE locked.action = 'outlast') AS outlasting,
            array_agg(locked.id) FILTER (WHERE locked.action = 'release') AS releases,
+           array_agg(locked.id) FILTER (WHERE locked.action = 'regain') AS regaining,
            array_agg(locked.id) FILTER (
-               WHERE locked.action NOT IN ('wake', 'delete', 'compensate', 'outlast', 'release'))
+               WHERE locked.action IN ('cancel', 'restore', 'retry', 'abandon', 'await'))
                AS others INTO due
       FROM (SELECT chore.id, chore.action,
                    chore.is_undoable AND chore.added_at + undo > now_ AS waits
@@ -72,6 +74,7 @@ BEGIN
     IF due.releases IS NOT NULL THEN
         PERFORM awa.release_after_children(awa.postpone_blocked_compensations(due.releases));
     END IF;
+    IF due.regaining IS NOT NULL THEN done := done + awa.check_regained_keys(due.regaining); END IF;
     IF due.undoable IS NOT NULL THEN
         UPDATE awa.workflow_chores chore SET due_at = chore.added_at + undo
          WHERE chore.id = ANY (due.undoable);

@@ -72,6 +72,20 @@ BEGIN ATOMIC
                           AND handled.key = step.key || '!' OFFSET 0);
 END;
 
+-- Returns whether a workflow has children that haven't ended, or whose own work hasn't.
+-- index: workflow_inbox (workflow_id, step_id); the indexes of awa.open_steps and
+--        awa.failed_children
+-- bound: the open steps of the workflow, and their failures
+CREATE OR REPLACE FUNCTION awa.has_open_children(p_workflow bigint) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM awa.open_steps(ARRAY[p_workflow]) step
+         WHERE (SELECT sum(inbox.delta) FROM awa.workflow_inbox inbox
+                 WHERE inbox.workflow_id = p_workflow AND inbox.step_id = step.step_id)
+               > (SELECT count(*) FROM awa.failed_children(step.step_id, 'infinity')));
+END $$;
+
 -- Returns whether this transaction cancels jobs on behalf of an operation or a rule.
 CREATE OR REPLACE FUNCTION awa.is_undoable() RETURNS boolean
 LANGUAGE sql STABLE

@@ -16,14 +16,18 @@ BEGIN
                    FROM jsonb_path_query(receiver.metadata, '$._awa_awaits.signals[*]') signal)
       FROM (SELECT holder.job_id FROM awa.key_holders(p_key) holder
              ORDER BY holder.job_id LIMIT p_limit) holder
-     CROSS JOIN LATERAL (SELECT deferred.job_id, deferred.kind, deferred.metadata
-                           FROM awa.deferred_jobs deferred
-                          WHERE deferred.job_id = holder.job_id OFFSET 0) workflow
      CROSS JOIN LATERAL (
-           SELECT CASE WHEN workflow.metadata -> '_awa_awaits' ? 'signals' THEN workflow.job_id
-                       WHEN workflow.metadata -> '_awa_awaits' ? 'steps' THEN (
-                            SELECT blocker.job_id FROM awa.blocking_jobs(workflow.job_id, 50) blocker
-                             WHERE blocker.reason = 'signal') END AS job_id OFFSET 0) waiting
+           SELECT deferred.job_id, deferred.kind, deferred.metadata -> '_awa_awaits' AS awaits
+             FROM awa.deferred_jobs deferred WHERE deferred.job_id = holder.job_id
+           UNION ALL  -- see awa.borrow_permit
+           SELECT failed.job_id, failed.kind, '{"steps": []}' FROM awa.finished_jobs failed
+            WHERE failed.job_id = holder.job_id AND nullif(failed.state, 'failed') IS NULL
+           OFFSET 0) workflow
+     CROSS JOIN LATERAL (
+           SELECT CASE WHEN workflow.awaits ? 'signals' THEN workflow.job_id
+                       WHEN workflow.awaits ? 'steps' THEN (
+                            SELECT below.job_id FROM awa.blocking_jobs(workflow.job_id, 50) below
+                             WHERE below.reason = 'signal') END AS job_id OFFSET 0) waiting
      CROSS JOIN LATERAL (SELECT deferred.job_id, deferred.state, deferred.metadata
                            FROM awa.deferred_jobs deferred
                           WHERE deferred.job_id = waiting.job_id OFFSET 0) receiver

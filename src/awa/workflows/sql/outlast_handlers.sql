@@ -16,46 +16,92 @@ LANGUAGE sql VOLATILE AS $$
 $$;
 
 -- Makes cancelled workflows keep their permits until their children have stopped, so that a later
--- version of the work can't overtake them. They take the place of a handler without a worker.
--- index: workflow_chores (workflow_id, step_id); finished_jobs and concurrency_admissions primary
---        keys
+-- version of the work can't overtake them.
+-- index: workflow_chores (workflow_id, step_id); finished_jobs, deferred_jobs and
+--        concurrency_admissions primary keys
 -- bound: the given rows, and the permits of their keys
+-- A sequential workflow that was waiting has its turn instead, in the row that it is about to leave.
 CREATE OR REPLACE FUNCTION awa.outlast_children(p_workflows bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-    WITH kept AS (
-        INSERT INTO awa.stopping_handlers (key_hash, lane_seq, job_id, runtime_id, place)
-        SELECT awa.hash_of_key(permit.key), -permit.job_id, permit.job_id, awa.no_runtime(),
-               permit.place
-          FROM awa.finished_jobs workflow CROSS JOIN LATERAL (
-               SELECT permit.* FROM awa.concurrency_admissions permit
-                WHERE permit.key = workflow.concurrency_key AND permit.job_id = workflow.job_id
-                LIMIT 1) permit
-         WHERE workflow.job_id = ANY (p_workflows)
-           AND awa.keeps_key(workflow.metadata, workflow.attempt)
-           AND EXISTS (SELECT FROM awa.workflow_chores chore
-                        WHERE chore.workflow_id = workflow.job_id AND chore.action = 'cancel'
-                       OFFSET 0)
-        ON CONFLICT (key_hash, lane_seq) DO UPDATE SET place = excluded.place
-        RETURNING job_id
-    )
-    INSERT INTO awa.workflow_chores (workflow_id, action) SELECT kept.job_id, 'release' FROM kept;
+    PERFORM awa.keep_for_children(array_agg(workflow.job_id), array_agg(workflow.concurrency_key),
+                                  array_agg(permit.place))
+       FROM awa.finished_jobs workflow CROSS JOIN LATERAL (
+            SELECT permit.place FROM awa.concurrency_admissions permit
+             WHERE permit.key = workflow.concurrency_key AND permit.job_id = workflow.job_id
+            UNION ALL
+            SELECT 1::smallint FROM awa.deferred_jobs waiting
+             WHERE waiting.job_id = workflow.job_id AND waiting.has_turn IS TRUE
+             LIMIT 1) permit
+      WHERE workflow.job_id = ANY (p_workflows)
+        AND awa.keeps_key(workflow.metadata, workflow.attempt)
+        AND EXISTS (SELECT FROM awa.workflow_chores chore
+                     WHERE chore.workflow_id = workflow.job_id AND chore.action = 'cancel' OFFSET 0)
+     HAVING count(*) > 0;
 END $$;
 
--- Frees the permits that awa.outlast_children has kept, and deletes these locked chores. A workflow
--- that an undo has restored meanwhile gets its permit back.
+-- Keeps permits for ended workflows, which take the place of a handler without a worker.
+-- params: arrays of equal length: workflow, key, permit
+CREATE OR REPLACE FUNCTION awa.keep_for_children(p_workflows bigint[], p_keys text[],
+                                                 p_places smallint[]) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    INSERT INTO awa.stopping_handlers (key_hash, lane_seq, job_id, runtime_id, place)
+    SELECT awa.hash_of_key(kept.key), -kept.job_id, kept.job_id, awa.no_runtime(), kept.place
+      FROM unnest(p_workflows, p_keys, p_places) kept(job_id, key, place)
+    ON CONFLICT (key_hash, lane_seq) DO UPDATE SET place = excluded.place;
+    INSERT INTO awa.workflow_chores (workflow_id, action) SELECT unnest(p_workflows), 'release';
+END $$;
+
+-- Frees the permits that awa.keep_for_children has kept, and deletes these locked chores. A failed
+-- workflow keeps its permit while it has open children. One that waits again gets its permit back.
 -- moves: available (parked) -> available
--- index: the primary keys of workflow_chores and deferred_jobs; the indexes of awa.release_turns
+-- index: the primary keys of workflow_chores, finished_jobs, deferred_jobs and stopping_handlers;
+--        the indexes of awa.has_open_children, awa.release_places and awa.release_turns
+-- bound: the given rows
 CREATE OR REPLACE FUNCTION awa.release_after_children(p_chores bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    workflows constant bigint[] := ARRAY(
+    own_txid constant xid8 := pg_current_xact_id();
+    workflows bigint[] := ARRAY(
         SELECT chore.workflow_id FROM awa.workflow_chores chore WHERE chore.id = ANY (p_chores));
+    revived constant bigint[] := ARRAY(
+        SELECT deferred.job_id FROM awa.deferred_jobs deferred
+         WHERE deferred.job_id = ANY (workflows) FOR UPDATE SKIP LOCKED);
+    returned record;
 BEGIN
-    DELETE FROM awa.workflow_chores chore WHERE chore.id = ANY (p_chores);
-    PERFORM awa.retake_permits(ARRAY(SELECT deferred.job_id FROM awa.deferred_jobs deferred
-                                      WHERE deferred.job_id = ANY (workflows)
-                                        FOR UPDATE SKIP LOCKED));
+    workflows := revived || ARRAY(
+        SELECT unnest(workflows)
+        EXCEPT SELECT deferred.job_id FROM awa.deferred_jobs deferred
+                WHERE deferred.job_id = ANY (workflows)
+        EXCEPT SELECT failed.job_id FROM awa.finished_jobs failed
+                WHERE failed.job_id = ANY (workflows)
+                  AND CASE WHEN failed.state = 'failed'
+                           THEN awa.has_open_children(failed.job_id) END);
+    DELETE FROM awa.workflow_chores chore
+     WHERE chore.id = ANY (p_chores) AND (chore.workflow_id IN (SELECT unnest(workflows))) IS TRUE;
+    UPDATE awa.workflow_chores chore
+       SET due_at = clock_timestamp() + least(interval '0.1 s' + (now() - chore.added_at) / 10, '2 s')
+     WHERE chore.id = ANY (p_chores);
+    WITH admitted AS (
+        INSERT INTO awa.concurrency_admissions (key, place, job_id)
+        SELECT workflow.concurrency_key, kept.place, workflow.job_id
+          FROM awa.deferred_jobs workflow CROSS JOIN LATERAL (
+               SELECT kept.place FROM awa.stopping_handlers kept
+                WHERE kept.key_hash = awa.hash_of_key(workflow.concurrency_key)
+                  AND kept.lane_seq = -workflow.job_id OFFSET 0) kept
+         WHERE workflow.job_id = ANY (revived)
+           AND NOT EXISTS (SELECT FROM awa.concurrency_admissions own
+                            WHERE own.key = workflow.concurrency_key
+                              AND own.job_id = workflow.job_id OFFSET 0)
+        ON CONFLICT DO NOTHING RETURNING job_id, key
+    )
+    SELECT array_agg(admitted.job_id) AS ids, array_agg(admitted.key) AS keys INTO returned
+      FROM admitted;
+    -- This puts a parked workflow into its lane, and gives a sequential one its turn instead.
+    IF returned.ids IS NOT NULL THEN
+        PERFORM awa.release_places(own_txid, returned.ids, returned.keys);
+    END IF;
     PERFORM awa.release_turns(awa.no_runtime(), ARRAY(SELECT -id FROM unnest(workflows) id));
 END $$;
 

@@ -49,5 +49,7 @@ SELECT 'handler', j.concurrency_key, h.job_id, j.kind, j.queue, j.attempt, h.end
         WHERE d.job_id = h.job_id
        UNION ALL
        SELECT f.concurrency_key, f.kind, f.queue, f.attempt FROM awa.finished_jobs f
-        WHERE f.job_id = h.job_id OFFSET 0) j
+        WHERE f.job_id = h.job_id
+          -- A failed workflow's children aren't stopping: see awa.borrow_permit.
+          AND (f.state <> 'failed' OR h.runtime_id <> awa.no_runtime()) OFFSET 0) j
  WHERE h.ended_at < now() - interval '1 minute' AND j.concurrency_key IS NOT NULL;

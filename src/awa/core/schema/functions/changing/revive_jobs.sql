@@ -29,6 +29,7 @@ BEGIN
         refused := refused || ARRAY(SELECT r FROM awa.refuse_duplicates(p_changes) r);
         p_changes := awa.without_changes(p_changes, refused);
     END IF;
+    IF revived.has_children THEN PERFORM awa.await_keys(p_changes); END IF;
     IF EXISTS (SELECT FROM unnest(p_changes) c WHERE c.parent_step IS NOT NULL) THEN
         p_changes := awa.keep_to_windows(p_changes);
     END IF;

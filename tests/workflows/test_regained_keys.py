@@ -1,0 +1,195 @@
+"""After a retry or an undo, the descendants of a workflow start only under its key."""
+
+import pytest
+
+import awa
+from awa.monitoring.diagnosing.diagnosis import examine
+from awa.testing import drain
+from awa.workflows.read import waits
+from tests.batch.kit import rows
+from tests.fixtures.engine import World
+from tests.workflows.shop import open_shop
+
+pytestmark = pytest.mark.storage
+PERMITS = """
+    SELECT job_id FROM awa.concurrency_admissions UNION ALL SELECT job_id FROM awa.stopping_handlers
+    UNION ALL SELECT workflow_id FROM awa.workflow_chores WHERE action <> 'wake'
+"""
+SHAPES = ["child", "nested", "window", "sequential"]
+WAYS = ["retry", "retry of all", "retry of the child", "undo", "undo of all"]
+
+
+@pytest.fixture
+async def shop(database_url, conn):
+    async with open_shop(database_url, conn) as shop:
+        yield shop
+
+
+class Document:
+    """Versions that write in the queue work. Those from 2 on first wait for the signal `go`."""
+
+    def __init__(self, shop, shape):
+        self.shop, self.client = shop, shop.client
+        self.written, self.is_broken = [], False
+
+        @self.client.task(kind="write", queue="work")
+        async def write(version: int) -> None:
+            if self.is_broken:
+                raise awa.TerminalError("the provider is down")
+            self.written.append(version)
+
+        @self.client.workflow(kind="part")
+        async def part(version: int) -> None:
+            await write.run(version)
+
+        sequential = "continue" if shape == "sequential" else False
+
+        @self.client.workflow(kind="index", concurrency_key="document", sequential=sequential)
+        async def index(version: int) -> None:
+            if version > 1:
+                await awa.receive("go")
+            if shape == "window":
+                await awa.gather((write.run(version) for _ in range(2)), limit=1)
+            else:
+                await (part if shape == "nested" else write).run(version)
+
+        self.index = index
+
+    async def end_first(self, way):
+        """End version 1. Returns its id, and a function that brings it back."""
+        shop = self.shop
+        first = await shop.started(self.index, 1)
+        family = [first, *await shop.ids("part"), *await shop.ids("write")]
+        ids = {"all": family, "the child": await shop.ids("write")}.get(way.partition(" of ")[2])
+        where = {"ids": ids or [first]}
+        if way.startswith("undo"):
+            cancellation = await shop.operate("cancel", where)
+            await drain(self.client, "default")
+            return first, lambda: shop.undo(cancellation)
+        self.is_broken = True
+        await drain(self.client)
+        self.is_broken = False
+        assert await shop.state(first) == "failed"
+        return first, lambda: shop.operate("retry", where)
+
+    async def versions(self):
+        """Run all jobs. Returns the versions in the order of their writes, without repetitions."""
+        await drain(self.client)
+        return [one for n, one in enumerate(self.written) if self.written[n - 1 : n] != [one]]
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+@pytest.mark.parametrize("way", WAYS)
+async def test_revived_child_waits_while_another_workflow_has_the_key(shop, shape, way):
+    document = Document(shop, shape)
+    first, bring_back = await document.end_first(way)
+    second = await shop.started(document.index, 2)
+
+    await bring_back()
+
+    assert await document.versions() == []
+    await shop.client.signal(second, "go")
+    assert await document.versions() == [2, 1]
+    assert await shop.state(first) == ("failed" if way == "retry of the child" else "completed")
+    assert await rows(shop.conn, PERMITS) == []
+
+
+@pytest.mark.sample(8)
+@pytest.mark.parametrize("shape", SHAPES)
+@pytest.mark.parametrize("way", WAYS)
+async def test_revived_child_takes_a_free_key_before_a_later_workflow(shop, shape, way):
+    document = Document(shop, shape)
+    _, bring_back = await document.end_first(way)
+
+    await bring_back()
+    await shop.lead()
+
+    second = await document.index.enqueue(2)
+    await drain(shop.client, "default")
+    assert await shop.state(second.id) == "available"
+    assert await document.versions() == [1]
+    await shop.client.signal(second, "go")
+    assert await document.versions() == [1, 2]
+    assert await rows(shop.conn, PERMITS) == []
+
+
+@pytest.mark.parametrize("is_free", [False, True])
+@pytest.mark.parametrize("way", WAYS[:3])
+async def test_retry_is_undone_whether_or_not_the_key_was_free(shop, way, is_free):
+    document = Document(shop, "child")
+    _, retry = await document.end_first(way)
+    if not is_free:
+        await shop.started(document.index, 2)
+    operation = await retry()
+    await shop.lead()
+
+    undo = await shop.undo(operation)
+
+    assert (undo["processed"], undo["skipped"]) == (operation["processed"], 0)
+    assert (await document.versions(), await shop.states("write")) == ([], {"failed": 1})
+    assert len(await rows(shop.conn, PERMITS)) == (not is_free)
+
+
+@pytest.mark.parametrize("shape", ["child", "sequential"])
+@pytest.mark.parametrize("way", ["retry", "undo"])
+async def test_workflow_that_is_revived_before_its_children_stop_keeps_its_key(shop, shape, way):
+    document = Document(shop, shape)
+    first = await shop.started(document.index, 1)
+    second = await shop.started(document.index.options(priority=1), 2)
+    cancellation = await shop.operate("cancel", {"ids": [first]})
+    assert await rows(shop.conn, "SELECT job_id FROM awa.parked_jobs") == [{"job_id": second}]
+
+    await (shop.undo(cancellation) if way == "undo" else shop.client.retry(first))
+
+    await shop.client.signal(second, "go")
+    assert await document.versions() == [1, 2]
+
+
+async def test_window_of_a_failed_workflow_continues_under_its_key(shop):
+    @shop.client.workflow(concurrency_key="document", max_attempts=1)
+    async def index() -> None:
+        await awa.gather((shop.charge.run(n) for n in range(3)), limit=1)
+
+    first = await shop.started(index)
+    world = await World.on(shop.conn)
+    await shop.client.retry(first)
+    await world.finish(await world.claim(), "failed", error={"kind": "OSError", "error": "staged"})
+
+    await drain(shop.client)
+
+    assert (await shop.state(first), await shop.states("charge")) == ("failed", {"completed": 3})
+    assert await rows(shop.conn, PERMITS) == []
+
+
+async def test_wait_for_the_key_of_a_failed_workflow_is_named(shop):
+    document = Document(shop, "nested")
+    first, retry = await document.end_first("retry of the child")
+    await shop.started(document.index, 2)
+    await retry()
+    await drain(shop.client)
+    (child,) = await shop.ids("write")
+
+    wait = (await waits(shop.conn, [child]))[child]
+    assert f"workflow {first} must get its concurrency key" in wait["description"]
+    assert "children_await_key" not in [finding.code for finding in await examine(shop.conn)]
+    await shop.conn.execute("UPDATE awa.workflow_chores SET added_at = now() - interval '61 s'")
+    named = [one.job_id for one in await examine(shop.conn) if one.code == "children_await_key"]
+    assert named == [first]
+
+
+async def test_borrowed_permit_is_not_freed_beside_an_open_retry(shop, connect):
+    document = Document(shop, "child")
+    first, retry = await document.end_first("retry of the child")
+    (child,) = await shop.ids("write")
+    await retry()
+    await shop.conn.execute(
+        "SELECT awa.cancel_many(ids, lanes, seqs, slots, NULL) FROM awa.lock_waiting_set(%s)",
+        [[child]],
+    )
+    operator = await connect()
+
+    async with operator.transaction():
+        await operator.execute("SELECT awa.retry_jobs(%s)", [[child]])
+        await shop.lead()
+
+    assert await rows(shop.conn, "SELECT job_id FROM awa.awaited_handlers") == [{"job_id": first}]
