@@ -97,6 +97,8 @@ def example(chance, depth=0):
 
 def described(value):
     """Return everything about a value that a handler could depend on."""
+    if isinstance(value, enum.Enum):  # a member may arrive as the value that it equals
+        return described(value.value)
     if isinstance(value, datetime):
         return datetime, value.isoformat(), (value + timedelta(days=100)).isoformat()
     if isinstance(value, pydantic.BaseModel):

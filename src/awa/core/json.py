@@ -242,7 +242,10 @@ def dumps(value: object, default: Callable[[Any], Any] = plain_or_error) -> byte
 def _with_plain_keys(value: Any, levels: int) -> Any:
     """Convert the keys that are of a subclass of str, which orjson refuses."""
     if levels and isinstance(value, dict):
-        return {plain_value(k): _with_plain_keys(v, levels - 1) for k, v in value.items()}
+        return {
+            str.__str__(key) if isinstance(key, str) else key: _with_plain_keys(item, levels - 1)
+            for key, item in value.items()
+        }
     if levels and isinstance(value, list | tuple):
         return [_with_plain_keys(item, levels - 1) for item in value]
     return value

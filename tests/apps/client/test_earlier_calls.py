@@ -193,17 +193,11 @@ def task_for(hint):
 @pytest.mark.parametrize(
     ("hint", "value", "message"),
     [
-        (dict[str, list], defaultdict(list, a=[1]), "as dict instead of defaultdict"),
-        (dict[str, int], Counter("aa"), "as dict instead of Counter"),
-        (list[dict], [OrderedDict(a=1)], "as dict instead of OrderedDict"),
-        (str, Format.PDF, "as str instead of Format"),
-        (set[str], {Format.PDF}, "as str instead of Format"),
-        (dict[str, int], {Format.PDF: 1}, "as str instead of Format"),
         (deque[int], deque([1], maxlen=3), "without its maxlen"),
         (defaultdict[str, int], defaultdict(lambda: 5), "without its default_factory"),
     ],
 )
-def test_value_that_loses_its_class_or_setting_is_refused(hint, value, message):
+def test_value_that_loses_its_setting_is_refused(hint, value, message):
     with pytest.raises(awa.ValidationError, match=f"argument value.* {message}"):
         task_for(hint).draft(value)
 

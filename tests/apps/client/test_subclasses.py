@@ -1,6 +1,5 @@
 """A value of a subclass is stored like a value of its base class."""
 
-from collections import Counter
 from dataclasses import make_dataclass
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
@@ -53,9 +52,8 @@ def test_subclass_that_is_more_than_its_base_class_is_refused():
         def __eq__(self, other):
             return type(other) is Precise
 
-    for hint, value in (datetime, Precise(2030, 1, 2, tzinfo=UTC)), (dict, Counter("a")):
-        with pytest.raises(awa.ValidationError, match=f"instead of {type(value).__name__}"):
-            stored(hint, value)
+    with pytest.raises(awa.ValidationError, match="instead of Precise"):
+        stored(datetime, Precise(2030, 1, 2, tzinfo=UTC))
 
 
 def test_number_of_a_subclass_must_be_finite():

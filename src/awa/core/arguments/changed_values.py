@@ -7,7 +7,7 @@ what a worker will read. Errors name types and parameters, but no values, which 
 from __future__ import annotations
 
 import dataclasses
-from collections import defaultdict, deque
+from collections import OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -50,9 +50,6 @@ _DEPTH_MAX_LEVELS: Final = 300  # deeper than the JSON encoders allow
 NAMED_MAX_CHANGES: Final = 10
 
 ZONE_LOST: Final = "with a fixed offset instead of its time zone"
-_AS_LIST: Final = "as list instead of tuple"
-_AS_DICT: Final = "as dict instead of frozendict"
-_HARMLESS: Final = (_AS_LIST, _AS_DICT)
 MODEL_DUMP: Final = 'model_dump(mode="json")'
 PASS_DUMP: Final = f"for a library's model, pass its {MODEL_DUMP} and receive it as a dict"
 AVOID_TABLE: Final = "a table model skips validation, so use its id, or a model without table=True"
@@ -66,6 +63,7 @@ class Change(NamedTuple):
     description: str
     remedy: str
     annotation: str = ""  # that would keep the value; it stands for `{}` in the remedy
+    is_harmless: bool = False  # the value becomes mutable, or an equal value of a base class
 
 
 def per_class[T](function: Callable[[type[Any]], T]) -> Callable[[type[Any]], T]:
@@ -74,11 +72,11 @@ def per_class[T](function: Callable[[type[Any]], T]) -> Callable[[type[Any]], T]
 
 
 def refuse_changes(owner: str, changes: Iterable[Change]) -> None:
-    """Raise ValidationError if there is a change, except that a collection may become mutable."""
-    refused = dict.fromkeys(change for change in changes if change.description not in _HARMLESS)
+    """Raise ValidationError if there is a change that isn't harmless."""
+    refused = dict.fromkeys(change for change in changes if not change.is_harmless)
     if not refused:
         return
-    place, description, remedy, annotation = next(iter(refused))
+    place, description, remedy, annotation, _ = next(iter(refused))
     subject = f"argument {place.lstrip('.')}" if place else "the arguments"
     raise ValidationError(
         f"{subject} of {owner} would arrive {description}",
@@ -107,7 +105,7 @@ def table_change(original: object, read: object) -> Change | None:
         (
             change
             for change in changes(original, read)
-            if change.remedy == AVOID_TABLE and change.description not in _HARMLESS
+            if change.remedy == AVOID_TABLE and not change.is_harmless
         ),
         None,
     )
@@ -207,14 +205,28 @@ def changes(original: Any, read: Any, place: str = "") -> Iterator[Change]:
 
 def _of_other_type(original: Any, read: Any, place: str) -> Iterator[Change]:
     is_listed = isinstance(original, Iterator) and type(read) is list
-    if type(original) is tuple and type(read) is list:
-        yield Change(place, _AS_LIST, "")
-        yield from _in_collection(original, read, place)
-    elif type(original) in FROZEN_DICTS and type(read) is dict:
-        yield Change(place, _AS_DICT, "")
-        yield from _in_collection(original, read, place)
+    becomes_mutable = (type(original) is tuple and type(read) is list) or (
+        type(original) in FROZEN_DICTS and type(read) is dict
+    )
+    if becomes_mutable or _arrives_equal(original, read):
+        yield _other_type(original, read, place)._replace(is_harmless=True)
+        if isinstance(read, _COLLECTIONS):
+            yield from _in_collection(original, read, place)
     elif not is_listed and not (type(original) is int and type(read) is float and original == read):
         yield _masked_secret(original, read, place) or _other_type(original, read, place)
+
+
+def _arrives_equal(original: Any, read: Any) -> bool:
+    """Return whether a value of a subclass arrives as an equal value of its base class.
+
+    Models and dataclasses never do, because their equality may ignore the fields of a subclass.
+    The items of an ordinary collection are left to the caller, because a tuple may become a list.
+    """
+    base = type(read)
+    if not isinstance(original, base) or _compared_fields(type(original)) is not None:
+        return False
+    has_own_items = base in (dict, list, tuple) and type(original).__getitem__ is base.__getitem__
+    return are_equal(original, base(original) if has_own_items else read)
 
 
 def _as_base(value: Any) -> Any:
@@ -272,16 +284,14 @@ def required_exclusions(value: Any, place: str = "") -> Iterator[Change]:
 def _in_collection(original: Any, read: Any, place: str) -> Iterator[Change]:
     if is_plain([original]) and original == read and is_plain([read]):
         return
-    yield from _lost_setting(original, read, place)
+    if type(original) is type(read):
+        yield from _lost_setting(original, read, place)
     if len(original) != len(read):
         yield Change(place, "without some of its items", _ANNOTATE, _annotation(original))
         return
     collection = original
     if isinstance(original, Mapping):
-        if original.keys() != read.keys() or _key_types(original) != _key_types(read):
-            yield Change(place, "with its keys as text", _ANNOTATE, _annotation(original))
-        elif any(isinstance(key, datetime) for key in original):
-            yield from changes(list(original), list(read), place)
+        yield from _in_keys(original, read, place)
         original = original.values()
         read = read.values()
     elif isinstance(original, set | frozenset):
@@ -297,6 +307,16 @@ def _in_collection(original: Any, read: Any, place: str) -> Iterator[Change]:
                     yield change
 
 
+def _in_keys(original: Mapping[Any, Any], read: Any, place: str) -> Iterator[Change]:
+    if original.keys() != read.keys() or _key_types(original) != _key_types(read):
+        yield Change(place, "with its keys as text", _ANNOTATE, _annotation(original))
+    elif isinstance(original, OrderedDict) and list(original) != list(read):
+        # The JSON encoders don't see the effect of `move_to_end`.
+        yield Change(place, "with its keys in another order", "convert it with dict(…)")
+    elif any(isinstance(key, datetime) for key in original):
+        yield from changes(list(original), list(read), place)
+
+
 def _annotation(value: Any, items: str = "") -> str:
     """Return an annotation for a value, as far as its first item shows."""
     name = type(value).__name__
@@ -309,7 +329,14 @@ def _annotation(value: Any, items: str = "") -> str:
 
 
 def _key_types(mapping: Mapping[Any, Any]) -> set[type]:
-    return {type(plain_value(key)) for key in mapping}
+    return {_base_type(key) for key in mapping}
+
+
+def _base_type(key: object) -> type:
+    """Return the class of a key, or the one that a subclass or an enum's member is equal to."""
+    if isinstance(key, Enum) and are_equal(key, key.value):
+        key = key.value
+    return type(plain_value(key))
 
 
 def _lost_setting(original: object, read: object, place: str) -> Iterator[Change]:
@@ -346,7 +373,7 @@ def losses(original: Any, converted: Any, place: str = "") -> Iterator[Change]:
 
 
 def _lost_class(original: object, converted: object, place: str) -> Iterator[Change]:
-    """Yield the loss of a subclass, such as a Counter passed for `dict` or an enum for `str`.
+    """Yield the loss of a subclass, unless the value stays equal.
 
     Passing `True` for an `int` counts as a conversion, not as a loss.
     """
@@ -355,7 +382,8 @@ def _lost_class(original: object, converted: object, place: str) -> Iterator[Cha
     ):
         yield from _lost_setting(original, converted, place)
     elif isinstance(original, type(converted)) and not isinstance(original, bool):
-        yield _other_type(original, converted, place)
+        is_equal = _arrives_equal(original, converted)
+        yield _other_type(original, converted, place)._replace(is_harmless=is_equal)
 
 
 def _losses_of_members(
@@ -379,7 +407,11 @@ def _losses_of_mapping(original: Mapping[Any, Any], converted: Any, place: str) 
         count = len(converted.model_fields_set) + sum(
             (field.alias or name) in original for name, field in computed.items()
         )
-        is_complete = len(original) <= count or decorators_of(type(converted)).has_model_validators
+        is_complete = (
+            len(original) <= count
+            or converted.model_config.get("extra") == "ignore"
+            or decorators_of(type(converted)).has_model_validators
+        )
         converted = vars(converted)
     elif (names := _compared_fields(type(converted))) is not None:
         is_complete = original.keys() <= converted.__dataclass_fields__.keys()

@@ -2,12 +2,14 @@
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from enum import Enum
 from string import Formatter
-from typing import Any
+from typing import Any, get_type_hints
 
 from awa.core.checks import check_concurrency_key, check_concurrency_limit, check_tags
 from awa.core.errors import invalid_field
 from awa.core.options import SEQUENTIAL_KEY, Options
+from awa.core.support.annotations import union_members
 
 # "tenant-{tenant}", filled with a job's arguments, or a function of them. None means no key.
 type KeyOf = str | Callable[[Any], str | None]
@@ -105,4 +107,16 @@ class _Fields:
     def __getitem__(self, name: str) -> Any:
         if isinstance(self._args, Mapping):
             return self._args[name]
-        return getattr(self._args, name)
+        value = getattr(self._args, name)
+        if isinstance(value, Enum) and _is_annotated_as_base(type(self._args), name, value):
+            return value.value  # a member of `class Status(str, Enum)` is formatted as Status.PAID
+        return value
+
+
+def _is_annotated_as_base(holder: type[Any], name: str, member: Enum) -> bool:
+    """Return whether a field such as `status: str` holds a member, which arrives as its value."""
+    try:
+        members = union_members(get_type_hints(holder).get(name, type(member)))
+    except NameError, AttributeError:  # only a worker has to resolve the types
+        return False
+    return type(member) not in members and not {Any, type(member.value)}.isdisjoint(members)
