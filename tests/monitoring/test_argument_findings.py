@@ -83,3 +83,19 @@ async def test_fields_that_a_worker_drops_are_not_reported(client, conn):
 
     await client.set_cron_job("nightly", "0 3 * * *", Purge(account=7, options=NewOptions()))
     assert await findings(conn) == []
+
+
+async def test_only_arguments_that_make_jobs_wait_are_reported(client, conn):
+    class Event(pydantic.BaseModel, extra="ignore"):
+        name: str
+
+    @client.task(kind="purge")
+    def former(account: int, options: Options, verbose: bool = False) -> None: ...
+
+    worker = awa.AsyncClient()
+    worker.task(Event)(lambda job: None)
+    await publish_keys(conn, worker.tasks.published())
+    await client.set_cron_job("ignored", "@daily", {"name": "a", "more": 1}, kind="event")
+    await client.set_cron_job("filled", "@daily", former.draft(7, Options()))
+    await client.set_cron_job("passed", "@daily", former.draft(7, Options(), verbose=False))
+    assert [finding.subject for finding in await findings(conn)] == ["passed"]

@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from awa.batch.gates.trial import in_words as trial_in_words
     from awa.batch.kinds import KINDS, Kind
     from awa.batch.kinds.argument_mismatches import ArgumentMismatch, CallForm, misfits_of_call
-    from awa.batch.kinds.call_metadata import details_at
     from awa.batch.kinds.effects import Effect
     from awa.batch.operation import throttle_in_words
     from awa.batch.previewing.outline import outline as preview_outline
@@ -48,7 +47,6 @@ else:
                 "CallForm",
                 "misfits_of_call",
             ],
-            "awa.batch.kinds.call_metadata": ["details_at"],
             "awa.batch.kinds.effects": ["Effect"],
             "awa.batch.operation": ["throttle_in_words"],
             "awa.batch.previewing.outline": ["outline as preview_outline"],
@@ -91,7 +89,6 @@ __all__ = [
     "complete_id",
     "consequences_of_job",
     "consequences_of_rule",
-    "details_at",
     "headline",
     "jobs_taken_from_queue",
     "jobs_taken_from_rule",

@@ -3,9 +3,11 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
+from awa.core.filled_defaults import is_filled
+
 ARGUMENT_FIELDS: Final = ("kwargs", "args")
 """The task's arguments by name, and the values for its `*args`."""
-OPTION_FIELDS: Final = ("positional", "backend", "priority", "run_after")
+OPTION_FIELDS: Final = ("positional", "filled", "backend", "priority", "run_after")
 """The options with which the task was enqueued."""
 
 
@@ -21,6 +23,14 @@ def is_runnable(args: Mapping[str, Any]) -> bool:
     """Return whether a Django task accepts this form, which other producers can write too."""
     has_form = args.keys() >= {"backend", "kwargs"} or args.keys() <= {"kwargs"}
     return has_form and isinstance(args.get("kwargs", {}), dict)
+
+
+def filled_names(args: Mapping[str, Any]) -> set[str]:
+    """Return the arguments that still have the default which Django's backend has filled in."""
+    if not (filled := args.get("filled")):
+        return set()
+    named = args.get("kwargs", {})
+    return {name for name, value in named.items() if is_filled(filled, [name], value)}
 
 
 def own_arguments(args: Mapping[str, Any]) -> list[tuple[str, Any]]:

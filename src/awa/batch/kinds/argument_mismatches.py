@@ -7,7 +7,7 @@ from pydantic import TypeAdapter
 from pydantic_core import SchemaValidator
 
 from awa.core.arguments.positions import take_leading
-from awa.core.django_calls import is_runnable
+from awa.core.django_calls import filled_names, is_runnable
 from awa.core.tasks.parameters import SCALARS, Accepted
 
 Path: TypeAlias = tuple[str, ...]
@@ -27,6 +27,12 @@ _WORDS: Final = {
     "dict": "an object",
     "object": "an object",
 }
+_BY_EXTRA: Final[dict[str, Literal["ignored", "dropped", "refused"]]] = {
+    "ignore": "ignored",
+    "drop": "dropped",
+    "forbid": "refused",
+}
+HARMLESS: Final = ("ignored", "dropped")  # the call doesn't fail
 _TYPES: Final = {scalar.__name__: scalar for scalar in SCALARS}
 _validators: dict[str, SchemaValidator] = {}
 
@@ -34,7 +40,7 @@ _validators: dict[str, SchemaValidator] = {}
 class ArgumentMismatch(NamedTuple):
     """An argument that the task ignores or misreads, or that makes the call fail."""
 
-    how: Literal["ignored", "refused", "missing", "invalid", "moved", "twice", "keyword"]
+    how: Literal["ignored", "dropped", "refused", "missing", "invalid", "moved", "twice", "keyword"]
     path: Path
     expected: str = ""
 
@@ -69,6 +75,8 @@ def _of_django_call(accepted: Accepted, args: dict[str, Any]) -> list[ArgumentMi
     if "positional" not in accepted:  # the function has no signature
         return []
     named = dict(args.get("kwargs", {}))
+    for name in filled_names(args) - accepted["fields"].keys():  # a worker leaves them out
+        del named[name]
     rest: list[Path] = [("args",)] * len(values)
     return list(_of_binding(accepted, named, args.get("positional"), rest, ("kwargs",)))
 
@@ -119,8 +127,7 @@ def _misfits(accepted: Accepted, value: Any, path: Path) -> Iterator[ArgumentMis
                 if name in fields:
                     yield from _misfits(fields[name], inner, (*path, name))
                 elif accepted["extra"] != "allow":
-                    is_refused = accepted["extra"] == "forbid"
-                    yield ArgumentMismatch("refused" if is_refused else "ignored", (*path, name))
+                    yield ArgumentMismatch(_BY_EXTRA[accepted["extra"]], (*path, name))
             missing = [name for name in accepted["required"] if name not in value]
             yield from (ArgumentMismatch("missing", (*path, name)) for name in missing)
         case ("dict", dict()) | ("list", list()):
@@ -140,7 +147,7 @@ def _of_union(members: list[Accepted], value: Any, path: Path) -> list[ArgumentM
     if inside:
         return min(
             inside,
-            key=lambda misfits: (sum(misfit.how != "ignored" for misfit in misfits), len(misfits)),
+            key=lambda misfits: (sum(it.how not in HARMLESS for it in misfits), len(misfits)),
         )
     expected = dict.fromkeys(result[0].expected for result in results)
     return [ArgumentMismatch("invalid", path, " or ".join(expected))]

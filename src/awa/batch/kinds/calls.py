@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from awa.batch.kinds.argument_mismatches import (
+    HARMLESS,
     ArgumentMismatch,
     CallForm,
     Path,
@@ -46,7 +47,10 @@ _JSON_TYPES: Final[dict[type, str]] = {
 }
 _TYPE_WORDS: Final = {"null": "null", "string": "a text", "array": "a list", "object": "an object"}
 _MISFITS: Final = {
-    "ignored": "The task {kind} doesn't take the argument {name}, and would ignore it in {jobs}.",
+    **dict.fromkeys(
+        HARMLESS,
+        "The task {kind} doesn't take the argument {name}, and would ignore it in {jobs}.",
+    ),
     "refused": "The task {kind} doesn't take the argument {name}, so {jobs} would fail.",
     "missing": "The task {kind} requires the argument {name}, so {jobs} would fail.",
     "invalid": "The task {kind} expects {expected} for {name}, so {jobs} would fail.",
@@ -256,12 +260,12 @@ class Comparison:
             for misfit in dict.fromkeys(shown.values()):
                 by_misfit[kind, misfit].append(call)
         by_misfit = {key: calls for key, calls in by_misfit.items() if key in caused}
-        failures_first = sorted(by_misfit.items(), key=lambda pair: pair[0][1].how == "ignored")
+        failures_first = sorted(by_misfit.items(), key=lambda pair: pair[0][1].how in HARMLESS)
         for (kind, (problem, path, expected)), calls in failures_first[: WARNINGS_MAX_COUNT + 1]:
             words = {"kind": kind, "name": _shown(path), "jobs": self._count(calls)}
             text = _MISFITS[problem].format(expected=expected, **words)
             task = self._tasks[kind]
-            if problem in ("ignored", "refused"):
+            if problem in (*HARMLESS, "refused"):
                 text += self._hint(path, [task], []) or _keywords_hint(task, path)
             yield text + self._without(calls, [path, *sources])
 

@@ -18,7 +18,7 @@ CREATE OR REPLACE FUNCTION awa.compared_args(p_args jsonb) RETURNS jsonb
 LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 BEGIN
     RETURN CASE WHEN awa.is_django_call(p_args)
-                THEN p_args - '{positional,priority,run_after}'::text[] ELSE p_args END;
+                THEN p_args - '{positional,filled,priority,run_after}'::text[] ELSE p_args END;
 END $$;
 
 -- Returns the value by which a job is compared, or null if it has none.

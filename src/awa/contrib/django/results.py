@@ -1,9 +1,10 @@
 """Convert jobs to Django's TaskResult, and find the task of a kind."""
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime
-from functools import partial
+from functools import lru_cache, partial
 from traceback import format_exception
 from typing import Any, Final
 
@@ -16,16 +17,22 @@ from awa.contrib.django.library import (
     TaskError,
     TaskResult,
     TaskResultStatus,
+    normalize_json,
     set_return_value,
     task_backends,
 )
+from awa.core import json
 from awa.core.arguments.positions import take_later, take_leading
+from awa.core.arguments.wrappers import POSITIONAL, wrapping
+from awa.core.django_calls import filled_names
+from awa.core.filled_defaults import checksum
 from awa.core.job import Job
 from awa.core.outcome import TerminalError
 from awa.core.states import JobState
 from awa.core.support.annotations import signature_of
 
 UNKNOWN_WORKER: Final = "unknown"
+CACHED_MAX_TASKS: Final = 4_096
 
 STATUS: Final = {
     JobState.SCHEDULED: TaskResultStatus.READY,
@@ -56,6 +63,7 @@ def stored_arguments(task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) 
     """Return a call with its positional arguments under their names, so that they can be masked.
 
     `positional` lists these names in order, and `args` contains the values that have no name.
+    Defaults are stored too, so that rules and searches see them. `filled` has their checksums.
     """
     parameters = list(signature_of(task.func).parameters.values())
     if task.takes_context:
@@ -65,12 +73,53 @@ def stored_arguments(task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) 
         if parameter.kind > parameter.POSITIONAL_OR_KEYWORD or parameter.name in kwargs:
             break
         named[parameter.name] = value
-    return {"args": args[len(named) :], "kwargs": {**named, **kwargs}, "positional": list(named)}
+    positional = list(named)
+    rest = args[len(named) :]
+    named |= kwargs
+    defaults = _defaults(task.func)
+    filled = {}
+    for place, parameter in enumerate(parameters):
+        name = parameter.name
+        is_passed = name in named or (place < len(args) and parameter.kind in POSITIONAL)
+        if is_passed or name not in defaults:
+            continue
+        if parameter.kind is parameter.POSITIONAL_ONLY:
+            if place > len(positional):  # an earlier default can't be stored
+                continue
+            positional.append(name)
+        named[name], filled[name] = defaults[name]
+    call = {"args": rest, "kwargs": named, "positional": positional}
+    return call | {"filled": filled} if filled else call
+
+
+@lru_cache(maxsize=CACHED_MAX_TASKS)
+def _defaults(function: Callable[..., Any]) -> dict[str, tuple[Any, int]]:
+    """Return the JSON value and the checksum of each default that no wrapper replaces."""
+    supplied = wrapping(function).supplied
+    defaults = {}
+    for name, parameter in signature_of(function).parameters.items():
+        if parameter.default is not parameter.empty and name not in supplied:
+            with suppress(TypeError, ValueError):  # Python fills in the others, such as sentinels
+                stored = json.loads(json.dumps(normalize_json(parameter.default)))
+                defaults[name] = stored, checksum(stored)
+    return defaults
+
+
+def _needless_defaults(stored: Mapping[str, Any], task: Any) -> Iterator[str]:
+    """Yield the filled-in arguments whose parameter is gone, or still has the stored default."""
+    for name in filled_names(stored):
+        if name in (defaults := _defaults(task.func)):
+            if defaults[name][1] == stored["filled"].get(name):
+                yield name
+        elif name not in signature_of(task.func).parameters:
+            yield name
 
 
 def _passed_arguments(stored: Mapping[str, Any], task: Any) -> tuple[list[Any], dict[str, Any]]:
     """Return the positional and keyword arguments of a stored call, which may have been edited."""
     kwargs = dict(stored.get("kwargs", {}))
+    for name in _needless_defaults(stored, task):
+        del kwargs[name]
     positional = stored.get("positional", ())
     rest = stored.get("args", ())
     args = take_leading(kwargs, positional)

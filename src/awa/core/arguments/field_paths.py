@@ -3,12 +3,13 @@
 A place is a path such as `lines.0.price`, and empty for the whole value.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
 from typing import Any, Final
 
+import pydantic
 from pydantic_core import from_json, to_json
 
 from awa.core.arguments.details import parts_of
@@ -100,3 +101,21 @@ def place_at(path: Iterator[object]) -> str:
         for key in islice(path, PLACE_MAX_LEVELS):
             names.append(str(key)[:NAME_MAX_CHARS])  # noqa: PERF401 -- keeps the names so far
     return ".".join(names)
+
+
+def path_in(document: Any, location: Sequence[str | int]) -> list[str]:
+    """Return the keys of an error's location, which also names the members of unions."""
+    path = []
+    for part in location:
+        keys = range(len(document)) if isinstance(document, list) else document
+        if isinstance(keys, range | dict) and part in keys:
+            path.append(str(part))
+            document = document[part]
+    return path
+
+
+def forbidden_keys(problem: Exception) -> list[Sequence[str | int]]:
+    """Return the locations of the keys that classes have refused, as with `extra="forbid"`."""
+    errors = problem.errors() if isinstance(problem, pydantic.ValidationError) else []
+    types = ("extra_forbidden", "unexpected_keyword_argument")
+    return [error["loc"] for error in errors if error["type"] in types]

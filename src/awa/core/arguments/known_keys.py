@@ -4,11 +4,12 @@ The search follows pydantic's schema of the type. It stops at a validator that g
 because that may read any key.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import cached_property
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from awa.core.arguments.schemas import nodes_of
+from awa.core.filled_defaults import ANY_ITEM, is_filled
 
 Path: TypeAlias = tuple[str, ...]
 
@@ -31,7 +32,15 @@ class _Fields(NamedTuple):
 
     by_key: dict[str, tuple[str, Any] | None]
     tags: dict[str, list[Any]]  # the values of its `Literal` fields
-    allows_others: bool
+    allows_others: bool  # it keeps other keys, or says explicitly that it ignores them
+
+
+class Part(NamedTuple):
+    """A field of a class, or the items of a collection."""
+
+    key: str
+    schema: Any
+    is_of_dataclass: bool = False
 
 
 class KnownKeys:
@@ -39,7 +48,7 @@ class KnownKeys:
 
     def __init__(self, schema: Any) -> None:
         nodes = list(nodes_of(schema))
-        self._schema = schema
+        self.schema = schema
         self._by_ref = {node["ref"]: node for node in nodes if "ref" in node}
         self._fields: dict[int, _Fields] = {}  # by the identity of their schema
         self.is_flat = sum(node["type"] in (*_CLASSES, "definition-ref") for node in nodes) <= 1
@@ -52,12 +61,29 @@ class KnownKeys:
         members = (member for base in classes for member in vars(base).items())
         self._cached = {name for name, member in members if type(member) is cached_property}
 
-    def unknown(self, document: Any, details: object) -> list[str]:
-        """Return the paths of the unknown keys, without the fields that the caller hasn't set."""
+    def unknown(self, document: Any, details: object, filled: object = None) -> list[str]:
+        """Return the paths of the unknown keys, without the defaults that nobody has passed."""
         if type(document) is not dict or (self.is_flat and self._top.issuperset(document)):
             return []
-        paths = self._search(self._schema, document, details, ())
-        return sorted(".".join(path) for path in paths if path[-1] not in self._cached)
+        return sorted(
+            ".".join(path)
+            for path in self._search(self.schema, document, details, ())
+            if path[-1] not in self._cached and not is_filled(filled, path, _at(document, path))
+        )
+
+    def parts_of(self, schema: Any) -> Iterator[Part]:
+        """Yield the parts that a value of this schema can have."""
+        node, config = self._unwrapped(schema, {})
+        if "choices" in node:
+            for member in _members(node):
+                yield from self.parts_of(member)
+        elif node["type"] in _CLASSES:
+            for key, field in self._fields_in(node, config).by_key.items():
+                if field is not None:
+                    yield Part(key, field[1], node["type"] == "dataclass-args")
+        elif items := node.get("items_schema") or node.get("values_schema"):
+            for item in items if type(items) is list else [items]:
+                yield Part(ANY_ITEM, item)
 
     def _unwrapped(self, node: Any, config: Any) -> tuple[Any, Any]:
         """Return the schema that reads a value, and the configuration of its class."""
@@ -75,17 +101,14 @@ class KnownKeys:
         node, config = self._unwrapped(schema, {})
         parts = _parts(details)
         if "choices" in node:
-            choices = node["choices"]
-            members = choices.values() if type(choices) is dict else choices
-            members = [member[0] if type(member) is tuple else member for member in members]
-            fitting = [member for member in members if self._may_read(member, value)]
+            fitting = [member for member in _members(node) if self._may_read(member, value)]
             searches = (list(self._search(member, value, details, path)) for member in fitting)
             yield from min(searches, key=len, default=[])
         elif node["type"] in _CLASSES and type(value) is dict:
             fields = self._fields_in(node, config)
             for key, part in value.items():
                 if key not in fields.by_key:
-                    if not (fields.allows_others or is_unset(key, details)):
+                    if not (fields.allows_others or _is_unset(key, details)):
                         yield (*path, key)
                 elif type(part) in _CONTAINERS and (field := fields.by_key[key]):
                     inner = parts.get(field[0]) or parts.get(key)
@@ -114,6 +137,12 @@ class KnownKeys:
         return fields
 
 
+def _members(union: Any) -> list[Any]:
+    choices = union["choices"]
+    members = choices.values() if type(choices) is dict else choices
+    return [member[0] if type(member) is tuple else member for member in members]
+
+
 def _fields_of(node: Any, config: Any) -> _Fields:
     fields = node["fields"]
     if type(fields) is list:
@@ -132,7 +161,9 @@ def _fields_of(node: Any, config: Any) -> _Fields:
         if "expected" in (inner := schema["schema"] if schema["type"] == "default" else schema):
             tags[key] = [getattr(value, "value", value) for value in inner["expected"]]
     extra = node.get("extra_behavior") or config.get("extra_fields_behavior")
-    return _Fields(by_key, tags, extra == "allow")
+    # The schema of a TypedDict says "ignore" even if its class doesn't.
+    is_ignored = extra == config.get("extra_fields_behavior") == "ignore"
+    return _Fields(by_key, tags, extra == "allow" or is_ignored)
 
 
 def _input_paths(name: str, field: Any, config: Any) -> list[list[Any]]:
@@ -147,7 +178,28 @@ def _parts(details: object) -> dict[str, Any]:
     return parts if type(parts) is dict else {}  # any program can write metadata
 
 
-def is_unset(key: str, details: object) -> bool:
+def _at(document: Any, path: Sequence[str]) -> Any:
+    for key in path:
+        document = document[int(key) if type(document) is list else key]
+    return document
+
+
+def is_default(shape: object, document: Any, path: Sequence[str]) -> bool:
+    """Return whether the shape of a call says that nobody has passed the value at a path."""
+    if type(shape) is not dict:
+        return False
+    details = shape.get("details")
+    for key in path[:-1]:
+        details = _parts(details).get(key)
+    return _is_unset(path[-1], details) or is_filled(shape.get("filled"), path, _at(document, path))
+
+
+def remove_key(document: Any, path: Sequence[str]) -> None:
+    """Remove the key at a path from parsed JSON."""
+    del _at(document, path[:-1])[path[-1]]
+
+
+def _is_unset(key: str, details: object) -> bool:
     """Return whether the details of a model say that a key has the default of its field."""
     lists = [details.get("unset"), details.get("aliases")] if type(details) is dict else []
     return any(type(keys) is list and key in keys for keys in lists)

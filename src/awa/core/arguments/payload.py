@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     import pydantic
 
     from awa.core.arguments import call_json, field_paths, known_keys, schemas, unset
+    from awa.core.arguments.dataclass_defaults import dataclass_defaults
     from awa.core.arguments.details import restore, shape_of_details
     from awa.core.arguments.stable_types import check_of_class
 else:
@@ -45,6 +46,7 @@ else:
     known_keys = lazy.module("awa.core.arguments.known_keys")
     schemas = lazy.module("awa.core.arguments.schemas")
     unset = lazy.module("awa.core.arguments.unset")
+    dataclass_defaults = lazy.name("awa.core.arguments.dataclass_defaults", "dataclass_defaults")
     restore = lazy.name("awa.core.arguments.details", "restore")
     shape_of_details = lazy.name("awa.core.arguments.details", "shape_of_details")
     check_of_class = lazy.name("awa.core.arguments.stable_types", "check_of_class")
@@ -160,7 +162,8 @@ def checked_shapes(
         if is_plain(many):
             return [None]
     elif handler_type in (None, args_type) and check_of_class(args_type)(many):
-        return [_shape(kind, many[0], texts[0]) if may_be_partial(args_type) else None]
+        is_partial = may_be_partial(args_type)
+        return [_shape(kind, many[0], texts[0]) if is_partial else _filled(args_type)]
     shapes = []
     for args, text in zip(many, texts, strict=True):
         shapes.append(shape := _shape(kind, args, text))
@@ -171,7 +174,17 @@ def checked_shapes(
 def _shape(kind: str, args: object, text: bytes) -> dict[str, Any] | None:
     shape = shape_of_details(kind, args, args)
     keys = omitted_keys(args, text) if shape or has_forbidden_keys(type(args)) else None
-    return shape | {"omitted": keys} if keys else shape or None
+    return shape | ({"omitted": keys} if keys else {}) | (_filled(type(args)) or {}) or None
+
+
+@per_class
+def _filled(args_type: type[Any]) -> dict[str, Any] | None:
+    """Return the shape that records the defaults of the dataclasses in a type, if it has any."""
+    try:
+        known = None if issubclass(args_type, Mapping) else known_keys_of(args_type)
+    except NameError:  # only the worker may know the types
+        return None
+    return {"filled": filled} if known and (filled := dataclass_defaults(known)) else None
 
 
 def _changes(

@@ -7,7 +7,7 @@ else a worker needs to repeat the call, its shape, is in the job's metadata.
 A call passes through the methods of `Signature` in this order:
 
     producer  bind        gives each argument the name of its parameter
-              shape       notes how the arguments were passed, if that can matter
+              shape       notes which defaults are filled in, and how the arguments were passed
               encode      validates them, writes their JSON, and reads it back to detect changes
               keyed_form  for a unique job, returns the JSON that its key is computed from
     worker    decode      reads the JSON, and fills in defaults
@@ -26,7 +26,7 @@ import inspect
 import sys
 from collections.abc import Callable, Mapping, Sized
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from inspect import Parameter
 from itertools import takewhile
 from types import SimpleNamespace
@@ -36,6 +36,7 @@ from typing import (
     Final,
     NotRequired,
     TypeAlias,
+    cast,
     get_args,
     get_origin,
     get_type_hints,
@@ -53,17 +54,23 @@ if TYPE_CHECKING:
     import pydantic
     from pydantic_core import from_json, to_json
 
-    from awa.core.arguments import call_json, unset
+    from awa.core.arguments import call_json, field_paths, known_keys, unset
+    from awa.core.arguments.dataclass_defaults import dataclass_defaults
     from awa.core.arguments.details import restore, shape_of_details
     from awa.core.arguments.known_keys import KnownKeys
     from awa.core.arguments.schemas import may_be_partial
     from awa.core.arguments.stable_types import Check, check_of
+    from awa.core.filled_defaults import checksum
     from awa.core.pydantic_errors import unknown_field
 else:
     pydantic = lazy.module("pydantic")
     from_json = lazy.name("pydantic_core", "from_json")
     to_json = lazy.name("pydantic_core", "to_json")
     call_json = lazy.module("awa.core.arguments.call_json")
+    field_paths = lazy.module("awa.core.arguments.field_paths")
+    known_keys = lazy.module("awa.core.arguments.known_keys")
+    dataclass_defaults = lazy.name("awa.core.arguments.dataclass_defaults", "dataclass_defaults")
+    checksum = lazy.name("awa.core.filled_defaults", "checksum")
     unset = lazy.module("awa.core.arguments.unset")
     restore = lazy.name("awa.core.arguments.details", "restore")
     shape_of_details = lazy.name("awa.core.arguments.details", "shape_of_details")
@@ -78,6 +85,7 @@ SHAPE_KEY: Final = "_awa_call"
 #   positional  how many arguments were passed by position
 #   keywords    the optional parameters that were passed by keyword
 #   defaults    the parameters that were left out, and whose defaults are stored in another form
+#   filled      the checksums of the defaults that nobody has passed; see core/filled_defaults.py
 #   exact       the JSON of the arguments that `keyed_form` has stored in another form
 #   details     what JSON leaves out: the unset fields of models, and time zones
 #   omitted     the keys of the JSON that aren't validated; see unset.py
@@ -96,9 +104,31 @@ def read_stored[A](
 ) -> A:
     """Return the arguments of a job, without validating the defaults of unset fields."""
     shape = metadata.get(SHAPE_KEY) if isinstance(metadata, dict) else None
-    if isinstance(shape, dict) and isinstance(keys := shape.get("omitted"), dict):
-        return unset.read_without(keys, text, decode, write)
-    return decode(text)
+    if not isinstance(shape, dict):
+        return decode(text)
+    if isinstance(keys := shape.get("omitted"), dict):
+        decode = partial(unset.read_without, keys, read=decode, write=write)
+    try:
+        return decode(text)
+    except ValueError as problem:
+        if (shorter := _without_refused_defaults(text, shape, problem)) is None:
+            raise
+    return decode(shorter)
+
+
+def _without_refused_defaults(text: bytes | str, shape: Shape, problem: ValueError) -> bytes | None:
+    """Return the JSON without the keys that a class has refused, if nobody has passed them."""
+    locations = field_paths.forbidden_keys(problem)
+    # With other errors, the keys may belong to another member of a union.
+    if not locations or len(locations) < cast("pydantic.ValidationError", problem).error_count():
+        return None
+    document = from_json(text)
+    for location in locations:
+        path = field_paths.path_in(document, location)
+        if path[-1:] != [location[-1]] or not known_keys.is_default(shape, document, path):
+            return None
+        known_keys.remove_key(document, path)
+    return to_json(document)
 
 
 def restore_details[A](args: A, metadata: Mapping[str, Any]) -> A:
@@ -196,6 +226,10 @@ class Signature:
             shape = None if shape == self._usual_shape else shape
         if self._has_named_args and isinstance(arguments.get("args", ()), list | tuple | set):
             shape = {**(shape or {}), "named": True}
+        if not self._checksums:
+            return shape
+        if filled := dict(pair for name, pair in self._checksums.items() if name not in arguments):
+            shape = {**(shape or {}), "filled": filled}
         if self._altered_defaults and (
             left_out := sorted(self._altered_defaults.keys() - arguments.keys())
         ):
@@ -527,6 +561,17 @@ class Signature:
                     self._read_back(name, param.default)
                     defaults[name] = param.default
         return defaults
+
+    @cached_property
+    def _checksums(self) -> dict[str, tuple[str, int]]:
+        """The path and the checksum of each default, by the name of its parameter or its path."""
+        checksums = {}
+        if "'dataclass'" in repr(self._adapter.core_schema):
+            checksums = {pair[0]: pair for pair in dataclass_defaults(self.known_keys).items()}
+        for name, default in self._defaults.items():
+            for key, stored in from_json(self._read_back(name, default)[1]).items():
+                checksums[name] = key, checksum(stored)  # the key may be an alias
+        return checksums
 
     @cached_property
     def _altered_defaults(self) -> dict[str, Any]:

@@ -44,7 +44,8 @@ class Accepted(TypedDict, total=False):
     fields: dict[str, Accepted]
     required: list[str]
     extra: str
-    """What an object does with other fields: `ignore`, `forbid` or `allow`."""
+    """What an object does with other fields: `forbid`, `allow`, `drop` if it ignores them
+    explicitly, or `ignore` if it says nothing, so that a job waits for another worker."""
     items: Accepted
     """The items of a list, or the values of a dict."""
     members: list[Accepted]
@@ -205,7 +206,7 @@ def _of_model(model: Any, outer: tuple[type, ...]) -> Accepted:
     by_name = config.get("populate_by_name") or config.get("validate_by_name")
     fields = {info.alias or name: ANY for name, info in model.model_computed_fields.items()}
     required = []
-    extra = config.get("extra") or "ignore"
+    extra = "drop" if config.get("extra") == "ignore" else config.get("extra") or "ignore"
     for name, info in model.model_fields.items():
         stored = info.validation_alias or name
         if not isinstance(stored, str) or (by_name and stored != name):  # it has several names

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from typing import Any, Final, cast
 
 from awa import batch
-from awa.core.arguments.known_keys import is_unset
+from awa.core.arguments.known_keys import is_default, remove_key
 from awa.core.arguments.signature import SHAPE_KEY
 from awa.core.command import Command
 from awa.core.db.reading import Query, only
@@ -49,11 +49,9 @@ def _misfits(accepted: Accepted, args: Any, options: Row) -> list[batch.Argument
     return [
         misfit
         for misfit in batch.misfits_of_call(accepted, args, form)
-        if misfit.how != "ignored"
-        or not (
-            accepted.get("drops_unknown")
-            or is_unset(misfit.path[-1], batch.details_at(form, misfit.path[:-1]))
-        )
+        if misfit.how != "dropped"
+        and not (misfit.how == "ignored" and accepted.get("drops_unknown"))
+        and not (misfit.how in _UNKNOWN and is_default(form.shape, args, misfit.path))
     ]
 
 
@@ -82,10 +80,7 @@ def _finding(schedule: Row, args: Any, misfits: list[batch.ArgumentMismatch]) ->
 def _set_without(schedule: Row, args: Any, misfits: list[batch.ArgumentMismatch]) -> Command | None:
     """Return the command that changes only these arguments, unless it would show a secret."""
     for misfit in misfits:
-        holder = args
-        for key in misfit.path[:-1]:
-            holder = holder[int(key) if isinstance(holder, list) else key]
-        del holder[misfit.path[-1]]
+        remove_key(args, misfit.path)
     options = dict(schedule["options"])
     if any(mask.value([args, options])[1] for mask in (DEFAULT_MASK, hidden_in_output.get())):
         return None

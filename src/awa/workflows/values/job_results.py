@@ -1,6 +1,6 @@
 """Read a job's result outside a workflow, from its JSON and its notes."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 import pydantic
@@ -8,6 +8,7 @@ from pydantic_core import to_json, to_jsonable_python
 
 from awa.core.arguments.changed_values import PLAIN, Change, are_equal, changes
 from awa.core.arguments.details import fields_of, parts_of
+from awa.core.arguments.field_paths import path_in
 from awa.core.arguments.signature import Signature
 from awa.core.arguments.unset import Keys
 from awa.core.support.objects import FROZEN_DICTS
@@ -93,22 +94,11 @@ def _read(signature: Signature, stored: object) -> object:
             raise
         rejected: Keys = {}
         for error in cause.errors():
-            _add_key(rejected, _path_in(stored, error["loc"]))
+            _add_key(rejected, path_in(stored, error["loc"]))
         try:
             return reader.read(text, rejected)
         except ValueError:
             raise problem from None
-
-
-def _path_in(document: Any, location: Sequence[str | int]) -> list[str]:
-    """Return the keys of an error's location, which also names the members of unions."""
-    path = []
-    for part in location:
-        keys = range(len(document)) if isinstance(document, list) else document
-        if isinstance(keys, range | dict) and part in keys:
-            path.append(str(part))
-            document = document[part]
-    return path
 
 
 def _add_key(keys: Keys, path: list[str]) -> None:

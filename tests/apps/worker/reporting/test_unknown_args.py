@@ -143,13 +143,14 @@ async def test_keys_that_a_class_adds_itself_are_known(client):
     assert [ran.outcome for ran in await drain(client, now=datetime.now(UTC))] == ["completed"] * 3
 
 
-async def test_job_waits_if_the_class_forbids_a_field_that_has_its_default(client, database_url):
+async def test_class_that_forbids_other_fields_waits_only_for_passed_ones(client, database_url):
     class Strict(Options, extra="forbid"): ...
 
     client.task(Strict, kind="purge")(lambda job: None)
     async with awa.AsyncClient(database_url) as new:
-        await new.insert(NewOptions(), kind="purge")
-    assert [ran.outcome for ran in await drain(client, now=datetime.now(UTC))] == ["snoozed"]
+        await new.insert_many([NewOptions(), NewOptions(dryRun=False)], kind="purge")
+    ran = await drain(client, now=datetime.now(UTC))
+    assert [attempt.outcome for attempt in ran] == ["completed", "snoozed"]
 
 
 async def test_repair_of_the_doctor_removes_a_nested_field(client, conn, database_url, follow):
