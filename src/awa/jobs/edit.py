@@ -57,7 +57,8 @@ def _refusal(job: Job[Any], edited: Row) -> Exception:
     if edited["outcome"] == "workflow_started":
         return Conflict(
             f"job {job.id} can't be edited: it is a workflow that has started",
-            hint="its journal belongs to the old arguments; cancel it, and enqueue a new one",
+            hint="its journal belongs to the old arguments, so you can only remove those that its "
+            "workers no longer take; otherwise cancel it, and enqueue a new one",
             details={"reason": "workflow_started"},
         )
     reason = edited.get("detail") or f"it is {job.state}"

@@ -330,7 +330,7 @@ FLOWS: Final[dict[str, Row]] = {
             ),
             Case(
                 "This skips {jobs} with a journal.",
-                "$tie AND n.has_new_args",
+                "$tie AND n.has_new_args AND NOT n.keeps_journal",
                 skips="workflow_started",
                 is_checked_by_kind=True,
                 noun="workflow",

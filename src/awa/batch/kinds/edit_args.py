@@ -142,7 +142,11 @@ class EditArgs(EditingKind):
     icon = "check"
     holds_by_default = True
     effect = Effect.EDITS
-    after = values(args="coalesce({new_args}, j.args)", has_new_args="true")
+    after = values(
+        args="coalesce({new_args}, j.args)",
+        has_new_args="true",
+        keeps_journal="awa.keeps_journal(j.id, j.kind, j.args, %(edits)s)",
+    )
     eligible = WAITING_STATES | {JobState.FAILED, JobState.CANCELLED}
     source = EDITABLE
     changes_args = True

@@ -16,7 +16,11 @@ SELECT i.job_id AS id, j.kind, j.queue, j.state, j.priority, j.args, j.attempt,
        CASE WHEN j.id IS NULL THEN 'not_waiting'
             WHEN i.before ? 'args' AND (
                  x.metadata ? '_awa_awaits' OR (x.metadata ? '_awa_workflow') IS TRUE
-                 AND cardinality(awa.with_journal(ARRAY[j.id])) > 0) THEN 'workflow_started'
+                 AND cardinality(awa.with_journal(ARRAY[j.id])) > 0)
+                 AND NOT awa.keeps_journal(
+                     j.id, j.kind, (i.before ->> 'args')::json,
+                     (SELECT o.spec FROM awa.batch_operations o WHERE o.id = %(undo_of)s))
+                 THEN 'workflow_started'
             ELSE awa.edit_undo_skip_reason(i.before, i.attempt, i.processed_at, j.kind, j.args,
                                            x.concurrency_limit, j.attempt, x.replaced_at) END AS why
   FROM {items} i

@@ -41,7 +41,11 @@ def values(**columns: str) -> Mapping[str, str]:
 OPTIONS = ("max_attempts", "concurrency_limit")
 """The values that only the sample of a preview reads."""
 CIRCUMSTANCES = values(
-    has_new_args="false", has_new_limit="false", is_replaced="false", spread_s="0::float8"
+    has_new_args="false",
+    keeps_journal="false",
+    has_new_limit="false",
+    is_replaced="false",
+    spread_s="0::float8",
 )
 """What the table has to know about a change besides the new values, with the defaults."""
 SPREAD = values(spread_s="%(spread_s)s::float8")

@@ -43,6 +43,8 @@ class Undo(Kind):
         " THEN coalesce((j.before ->> 'run_at')::timestamptz, j.created_at) ELSE j.run_at END",
         args="coalesce((j.before ->> 'args')::json, j.args)",
         has_new_args="j.before ? 'args'",
+        keeps_journal="awa.keeps_journal(j.id, j.kind, (j.before ->> 'args')::json,"
+        " (SELECT o.spec FROM awa.batch_operations o WHERE o.id = %(undo_of)s))",
         tags="awa.changed_tags(j.tags, j.before)",
         max_attempts="coalesce((j.before ->> 'max_attempts')::int, j.max_attempts)",
         concurrency_limit="CASE WHEN j.before ? 'concurrency_limit'"

@@ -244,7 +244,8 @@ BEGIN
          CROSS JOIN LATERAL (SELECT
                awa.changed_recipe(j.unique_key, j.kind, j.kind, a.old, a.new) AS uniqueness,
                awa.edited_key(j.concurrency_key, j.kind, a.old, a.new) AS key,
-               CASE WHEN j.metadata ? '_awa_awaits' OR j.job_id IN (SELECT unnest(started))
+               CASE WHEN (j.metadata ? '_awa_awaits' OR j.job_id IN (SELECT unnest(started)))
+                         AND NOT awa.keeps_journal(j.job_id, j.kind, a.old, p_spec)
                          THEN 'workflow_started'
                     WHEN a.new IS NULL THEN 'not_editable'
                     WHEN a.new::text = a.old::text THEN 'noop' END AS skip_reason OFFSET 0) n
@@ -283,6 +284,7 @@ SET work_mem = '32MB' AS $$
 DECLARE
     outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);
     started constant bigint[] := awa.with_journal(p_ids);
+    spec constant jsonb := (SELECT b.spec FROM awa.batch_operations b WHERE b.id = p_operation);
 BEGIN
     RETURN QUERY SELECT * FROM awa.apply_edits(ARRAY(
         SELECT e FROM awa.locked_rows(outside, p_lanes, p_seqs, p_slots) j
@@ -304,6 +306,7 @@ BEGIN
                     ELSE decode(i.before ->> 'unique_key', 'hex') END AS uniqueness,
                CASE WHEN o.args IS NOT NULL AND (j.metadata ? '_awa_awaits'
                                                  OR j.job_id IN (SELECT unnest(started)))
+                         AND NOT awa.keeps_journal(j.job_id, j.kind, o.args, spec)
                          THEN 'workflow_started'
                     ELSE awa.edit_undo_skip_reason(
                         i.before, i.attempt, i.processed_at, j.kind, j.args, j.concurrency_limit,

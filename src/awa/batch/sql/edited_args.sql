@@ -103,6 +103,46 @@ EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
                                    p_values)::text, stand_in, nul)::json;
 END $$;
 
+-- Returns whether a task receives the argument at a path.
+-- params: its parameters, as core/tasks/parameters.py describes them; the path
+CREATE OR REPLACE FUNCTION awa.receives_path(p_accepted jsonb, p_path text[]) RETURNS boolean
+LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+BEGIN
+    RETURN CASE
+        WHEN cardinality(p_path) = 0 THEN true
+        WHEN p_accepted ? 'members' THEN EXISTS (
+            SELECT FROM jsonb_array_elements(p_accepted -> 'members') member
+             WHERE awa.receives_path(member, p_path))
+        WHEN p_accepted ? 'items' THEN awa.receives_path(p_accepted -> 'items', p_path[2:])
+        WHEN p_accepted -> 'fields' ? p_path[1]
+            THEN awa.receives_path(p_accepted -> 'fields' -> p_path[1], p_path[2:])
+        ELSE p_accepted ->> 'type' = 'any' OR p_accepted @> '{"extra": "allow"}' END;
+END $$;
+
+-- Returns whether the journal of a workflow still fits after an edit: the edit only removes
+-- arguments, and the workflow lacks each of them, or has its value as the default.
+-- index: task_keys and deferred_jobs primary keys
+-- params: the job, its kind, and its arguments before the edit; the spec of edit_args
+CREATE OR REPLACE FUNCTION awa.keeps_journal(p_job bigint, p_kind text, p_args json, p_spec jsonb)
+RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF (p_spec ? 'remove') IS NOT TRUE THEN RETURN false; END IF;
+    RETURN NOT EXISTS (
+        SELECT FROM awa.edit_steps(p_spec) steps
+         CROSS JOIN unnest(steps.paths, steps.sources, steps.new_values) step(path, source, value)
+         CROSS JOIN string_to_array(step.path, '.') names
+          LEFT JOIN awa.task_keys task ON task.kind = p_kind
+         WHERE step.source IS NOT NULL OR step.value IS NOT NULL
+            OR awa.receives_path(task.parameters::jsonb, names)
+               -- The description may be that of a version whose workers are gone.
+               AND NOT EXISTS (SELECT FROM awa.deferred_jobs d
+                                WHERE d.job_id = p_job AND d.unknown_until = d.run_at
+                                  AND d.errors -> -1 -> 'arguments' ? step.path)
+               AND nullif(awa.readable_args(p_args) #> names,
+                          task.args_form -> 'defaults' -> step.path) IS NOT NULL);
+END $$;
+
 -- Returns what follows the flags in a stored unique key, for a call in the scope of another key.
 -- params: that key; then as awa.unique_recipe
 CREATE OR REPLACE FUNCTION awa.key_in_scope(p_recipe bytea, p_kind text, p_args json, p_opts jsonb,

@@ -97,4 +97,5 @@ def _missing(stored: Any, complete: Any, path: list[Any]) -> Iterator[tuple[list
 
 def _add(document: Any, missing: list[Any]) -> None:
     for (*path, name), part in missing:
-        reduce(getitem, path, document).setdefault(name, part)
+        with suppress(LookupError):  # an edit has removed the argument
+            reduce(getitem, path, document).setdefault(name, part)
