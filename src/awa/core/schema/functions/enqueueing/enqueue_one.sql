@@ -1,5 +1,5 @@
 -- Adds one job, unless it is a duplicate. Returns the same columns as awa.enqueue_many.
--- moves: nothing -> available | scheduled
+-- moves: nothing -> available | scheduled; the moves of awa.replace_holder
 -- index: unique_keys primary key, the indexes of awa.admit_new and awa.insert_jobs
 -- bound: one row; waits for transactions that are about to take or release the key, as any unique
 --        index does
@@ -21,6 +21,7 @@ DECLARE
     job_key constant bytea := awa.held_key(uniqueness, o.queue);
     new_id constant bigint := nextval('awa.job_positions');
     rounds_limit constant int := 100;
+    stranded_rounds_limit constant int := 5;  -- a longer lock belongs to another call
 BEGIN
     IF awa.is_debounced(uniqueness) THEN
         SELECT * INTO job_id, outcome, state, created_at
@@ -44,10 +45,15 @@ BEGIN
             job_id := new_id; outcome := 'inserted'; state := new_state;
             RETURN;
         END IF;
-        outcome := CASE o.unique_opts ->> 'on_conflict'
-            WHEN 'ignore' THEN 'ignored'
-            WHEN 'replace' THEN awa.replace_holder(own_txid, job_id, job_key, p_args, o)
-            ELSE 'conflict' END;
+        outcome := CASE
+            WHEN o.unique_opts ->> 'on_conflict' = 'replace'
+                THEN awa.replace_holder(own_txid, job_id, job_key, p_args, o)
+            WHEN round <= stranded_rounds_limit
+                THEN awa.replace_stranded(own_txid, job_id, job_key, p_args, o) END;
+        IF coalesce(outcome, 'conflict') = 'conflict' THEN
+            outcome := CASE o.unique_opts ->> 'on_conflict' WHEN 'ignore' THEN 'ignored'
+                                                            ELSE 'conflict' END;
+        END IF;
         IF outcome = 'ignored' AND p_keeps_waiting AND round < rounds_limit THEN
             CONTINUE WHEN NOT awa.keep_waiting(ARRAY[job_id], ARRAY[job_key]);
         END IF;

@@ -1,4 +1,4 @@
--- Adds jobs for awa.enqueue_many if some are unique, but none replaces a duplicate.
+-- Adds jobs for awa.enqueue_many if some are unique, but none asks to replace a duplicate.
 -- moves: nothing -> available | scheduled
 -- index: unique_keys primary key, the indexes of awa.insert_jobs
 -- bound: the given rows
@@ -39,6 +39,14 @@ BEGIN
                     HAVING bool_and(t.holder <> u.id)
                        AND bool_or(u.unique_opts ->> 'on_conflict' = 'ignore')) k) IS NOT FALSE;
     END LOOP;
+    IF EXISTS (SELECT FROM awa.stranded_holders(
+                   ARRAY(SELECT unnest(taken.holders) EXCEPT SELECT unnest(batch.ids)))) THEN
+        -- Other transactions still wait for the deleted keys, so their order doesn't change.
+        DELETE FROM awa.unique_keys k USING unnest(taken.keys, taken.holders) t(key, holder)
+         WHERE k.key = t.key AND k.job_id = t.holder AND t.holder = ANY (batch.ids);
+        RETURN QUERY SELECT * FROM awa.enqueue_each(p_args, p_options);
+        RETURN;
+    END IF;
     -- Jobs whose key was taken by an earlier job, of this set or another.
     RETURN QUERY
     SELECT u.ordinality::int, CASE WHEN t.holder <> ALL (batch.ids) THEN t.holder END, 'conflict',

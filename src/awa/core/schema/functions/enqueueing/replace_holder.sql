@@ -58,6 +58,9 @@ BEGIN
     job.replaced_at := clock_timestamp();
     job.kind := o.kind;
     job.args := p_args;
+    IF job.errors -> -1 ? 'arguments' THEN  -- a worker didn't know one of the old arguments
+        job.errors := nullif(job.errors - -1, '[]');
+    END IF;
     job.priority := o.priority;
     job.run_at := coalesce(o.run_at, job.replaced_at);
     IF job.state = 'available' AND job.run_at > job.replaced_at THEN
@@ -102,9 +105,9 @@ LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     UPDATE awa.deferred_jobs d
        SET (run_at, priority, max_attempts, route_shard, state, queue, kind, args, tags, metadata,
-            kept_columns)
+            errors, kept_columns)
          = (j.run_at, j.priority, j.max_attempts, j.route_shard, j.state, j.queue, j.kind, j.args,
-            j.tags, j.metadata, j.kept_columns),
+            j.tags, j.metadata, j.errors, j.kept_columns),
            has_turn = CASE WHEN d.concurrency_key = j.concurrency_key THEN d.has_turn END
      WHERE d.job_id = j.job_id;
     IF p_old.concurrency_key IS NOT NULL THEN  -- a workflow keeps its permit after a crash
@@ -158,4 +161,66 @@ BEGIN
         PERFORM awa.follow_keys(ARRAY[j.job_id], ARRAY[j.unique_key], ARRAY[j.queue],
                                 ARRAY['available'], ARRAY[j.state]);
     END IF;
+END $$;
+
+-- Returns the jobs that wait for a worker that knows one of their arguments. Keeps no lock.
+-- index: deferred_jobs primary key, ready_entries (job_id); seq scan of runtimes, a small table
+-- bound: the given jobs
+-- Such a job becomes due from time to time. It still counts then, unless a worker that may know the
+-- argument has started meanwhile.
+CREATE OR REPLACE FUNCTION awa.stranded_holders(p_jobs bigint[])
+RETURNS TABLE (job_id bigint, args json, shape jsonb)
+LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_generic_plan SET enable_bitmapscan = off AS $$
+#variable_conflict use_column
+DECLARE
+    ids bigint[];
+    calls json[];
+    shapes jsonb[];
+BEGIN
+    BEGIN
+        PERFORM awa.begin_ring_read();
+        SELECT array_agg(given.id), array_agg(job.args), array_agg(job.metadata -> '_awa_call')
+          INTO ids, calls, shapes
+          FROM unnest(p_jobs) given(id)
+         CROSS JOIN LATERAL (
+               SELECT d.kind, d.args, d.metadata, d.errors -> -1 AS error,
+                      d.unknown_until = d.run_at AS is_returned, d.state = 'available' AS is_due
+                 FROM awa.deferred_jobs d WHERE d.job_id = given.id
+               UNION ALL
+               (SELECT e.kind, e.args, e.metadata, e.errors -> -1, false, true
+                  FROM awa.ready_entries e WHERE e.job_id = given.id
+                 ORDER BY e.lane_seq DESC LIMIT 1)
+               LIMIT 1) job
+         WHERE job.error ? 'arguments'
+           AND (job.is_returned OR job.is_due AND NOT EXISTS (
+                    SELECT FROM awa.runtimes r WHERE r.state = 'alive' AND job.kind = ANY (r.kinds)
+                       AND r.started_at > (job.error ->> 'at')::timestamptz));
+        RAISE EXCEPTION 'release the locks' USING ERRCODE = 'AW003';
+    EXCEPTION WHEN SQLSTATE 'AW003' THEN
+        NULL;
+    END;
+    RETURN QUERY SELECT * FROM unnest(ids, calls, shapes);
+END $$;
+
+-- Replaces the holder of a key if it waits for an unknown argument, whatever the duplicate's
+-- on_conflict says. Otherwise all later calls would vanish in a job that may never run.
+-- moves: the moves of awa.replace_holder
+-- index: the indexes of awa.stranded_holders and awa.replace_holder
+-- bound: one job
+-- params: as awa.replace_holder. Returns its result, or null if the holder is an ordinary job, or
+--         the duplicate would wait just the same.
+CREATE OR REPLACE FUNCTION awa.replace_stranded(
+    p_txid xid8, p_holder bigint, p_key bytea, p_args json, o awa.job_options) RETURNS text
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    PERFORM FROM awa.stranded_holders(ARRAY[p_holder]) holder
+      WHERE (holder.args::text, holder.shape)
+            IS DISTINCT FROM (p_args::text, o.metadata -> '_awa_call');
+    IF NOT FOUND THEN RETURN NULL; END IF;
+    -- Seconds would count from the enqueue of the old call.
+    IF jsonb_typeof(o.metadata -> '_awa_expires') = 'number' THEN
+        o.metadata := awa.with_expiry(o.metadata, to_jsonb(clock_timestamp() + make_interval(
+            secs => (o.metadata -> '_awa_expires')::float8)));
+    END IF;
+    RETURN awa.replace_holder(p_txid, p_holder, p_key, p_args, o);
 END $$;
