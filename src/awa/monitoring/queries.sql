@@ -26,6 +26,24 @@ SELECT DISTINCT ON (t.name) t.name, t.last_error, t.trouble,
  ORDER BY t.name, t.trouble = 'disputed'
 
 
+-- name: lost_follow_ups
+-- Returns the kinds of failed jobs whose on_failed jobs weren't enqueued, with the latest job.
+-- index: finished_jobs_lost_follow_ups
+-- bound: max_rows jobs
+-- params: window_s, max_rows
+SELECT f.kind, count(*) AS jobs, (array_agg(f.job_id ORDER BY f.finalized_at DESC))[1] AS job_id,
+       array_agg(DISTINCT f.queue) AS queues, sum(count(*)) OVER ()::bigint AS looked
+  FROM (SELECT e.job_id, e.kind, e.queue, e.finalized_at, e.errors, e.attempt
+          FROM awa.finished_jobs e
+         WHERE e.state = 'failed' AND e.errors @> '[{"lost_follow_ups": true}]'
+           AND e.finalized_at > now() - make_interval(secs => %(window_s)s)
+         ORDER BY e.finalized_at DESC LIMIT %(max_rows)s) f
+ -- An earlier failure doesn't count. A job that waited for a callback has two errors of its attempt.
+ WHERE f.errors -> -1 ? 'lost_follow_ups'
+    OR f.errors -> -2 @> jsonb_build_object('kind', 'LostFollowUps', 'attempt', f.attempt)
+ GROUP BY f.kind ORDER BY f.kind
+
+
 -- name: failed_kinds
 -- Returns the kinds with recent permanent failures, with the latest job of each. A kind
 -- whose latest jobs all killed their worker is left out, because those have their own finding.

@@ -13,7 +13,9 @@ import pytest
 import awa
 from awa.apps.worker import pending_follow_ups
 from awa.core.engine.maintaining import maintenance_tasks
+from awa.core.errors import DatabaseError
 from awa.core.support.waiting import end_tasks
+from awa.monitoring.diagnosing.diagnosis import examine
 from tests.apps.worker.stopping import Endless, WorkerOf, rescue_as_if_silent
 from tests.fixtures.waiting import eventually
 
@@ -211,3 +213,26 @@ async def test_pending_follow_up_survives_the_death_of_the_worker_that_inserts_i
     assert await settling.settle(["charge"]) == 1
     assert await settling.settle(["charge"]) == 0
     assert len(await refunds(client)) == 1
+
+
+@pytest.mark.parametrize("step", ["follow_ups_from", "insert_follow_ups"])
+async def test_job_and_doctor_report_a_pending_follow_up_that_is_lost(
+    client: awa.AsyncClient,
+    lost: Any,
+    conn: Conn,
+    worker_of: WorkerOf,
+    *,
+    monkeypatch: Any,
+    step: str,
+) -> None:
+    def fails(*_: object) -> None:
+        raise DatabaseError("no such encoding") from psycopg.errors.UntranslatableCharacter()
+
+    (job_id,) = await lost(Charge(5))
+    monkeypatch.setattr(pending_follow_ups, step, fails)
+    assert await pending_follow_ups.PendingFollowUps(worker_of(client)).settle(["charge"]) == 1
+    (error,) = (await client.get_job(job_id)).errors
+    assert error["kind"] == "RuntimeLost"
+    assert "on_failed" in error["traceback"]
+    assert "no such encoding" in error["traceback"]
+    assert [one.job_id for one in await examine(conn) if one.code == "lost_follow_ups"] == [job_id]

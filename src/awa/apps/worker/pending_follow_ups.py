@@ -12,9 +12,10 @@ that thread has returned.
 
 import asyncio
 from collections.abc import Container
+from types import SimpleNamespace
 from typing import Any, Final
 
-from awa.apps.worker.attempts.follow_ups import follow_ups_from, insert_follow_ups
+from awa.apps.worker.attempts.follow_ups import follow_ups_from, insert_follow_ups, loss_note
 from awa.apps.worker.context import WorkerContext
 from awa.apps.worker.support.exceptions import only_exceptions
 from awa.apps.worker.support.pacing import Retry
@@ -28,6 +29,7 @@ from awa.core.engine.observing import metrics
 from awa.core.errors import AwaError
 from awa.core.job import job_from_row
 from awa.core.logs import Log
+from awa.core.query.redaction.job_secrets import JobSecrets
 from awa.core.tasks.prepare import NewJob
 from awa.core.tasks.task import Tasks
 
@@ -120,31 +122,22 @@ class PendingFollowUps:
         async with connection(self._worker.pool) as conn, conn.transaction():
             rows = await maintenance_tasks.take_pending_hooks(conn, kinds, max_rows=TAKE_MAX)
             for row in rows:
-                await self._insert(conn, row, self._follow_ups_of(row))
+                await self._call_hook(conn, row)
         metrics.FOLLOW_UPS_LATE.add(len(rows))
         return len(rows)
 
-    def _follow_ups_of(self, row: Row) -> list[NewJob]:
-        """Return the follow-ups. If `on_failed` raises an error, there are none, as in a worker."""
-        tasks: Tasks = self._worker.tasks
-        task = tasks.need(row["kind"])
+    async def _call_hook(self, conn: Connection, row: Row) -> None:
+        """Insert the follow-ups of one job. If that fails, the job's error says why, and the
+        follow-ups of other jobs are still inserted.
+        """
         try:
-            assert task.on_failed is not None
-            with only_exceptions():
-                args = task.read(row["args"], row["metadata"])
-                job = _failed_job(row, restore_details(args, row["metadata"] or {}))
-            return follow_ups_from(task.on_failed, job, tasks)
-        except Exception:
+            follow_ups = self._follow_ups_of(row)
+        except Exception as problem:
             log.exception(
                 "on_failed of %s failed for job %d, so it has no follow-ups", row["kind"], row["id"]
             )
-            return []
-
-    async def _insert(self, conn: Connection, row: Row, follow_ups: list[NewJob]) -> None:
-        """Insert the follow-ups of one job.
-
-        If they can't be stored, the follow-ups of other jobs still are.
-        """
+            await self._note_loss(conn, row, problem)
+            return
         if not follow_ups:
             return
         try:
@@ -154,6 +147,23 @@ class PendingFollowUps:
             if not is_unstorable(problem):
                 raise
             log.error("the follow-ups of job %d could not be stored: %s", row["id"], problem)
+            await self._note_loss(conn, row, problem)
+
+    def _follow_ups_of(self, row: Row) -> list[NewJob]:
+        """Return the jobs that `on_failed` returns. Raises the errors of the application."""
+        tasks: Tasks = self._worker.tasks
+        task = tasks.need(row["kind"])
+        assert task.on_failed is not None
+        with only_exceptions():
+            args = task.read(row["args"], row["metadata"])
+            job = _failed_job(row, restore_details(args, row["metadata"] or {}))
+        return follow_ups_from(task.on_failed, job, tasks)
+
+    async def _note_loss(self, conn: Connection, row: Row, problem: Exception) -> None:
+        secrets = JobSecrets(self._worker.ledger.mask, SimpleNamespace(**row))
+        # Escaped, because the cause may be a character that the database can't store.
+        note = secrets.hide(loss_note(problem)).encode("ascii", "backslashreplace").decode()
+        await maintenance_tasks.note_lost_follow_ups(conn, row["id"], row["finalized_at"], note)
 
 
 def _failed_job(row: Row, args: object) -> Any:

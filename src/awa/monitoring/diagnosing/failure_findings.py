@@ -21,6 +21,8 @@ FAILURES_MIN: Final = 20
 FAILURE_SHARE: Final = 0.2
 FAILED_WINDOW_S: Final = 15 * 60
 FAILED_MAX_ROWS: Final = 10_000
+LOST_WINDOW_S: Final = 86_400
+LOST_MAX_ROWS: Final = 1_000
 # These errors don't point to a service that is down.
 NOT_FOR_BREAKERS: Final = ("TerminalError", "RuntimeLost", "ProcessDied", "WorkerLostError")
 # Rare queues and kinds share their statistics, in a row without a name.
@@ -35,7 +37,9 @@ _NO_ERRORS: Final = (
 def queries() -> dict[str, Query[Any]]:
     """Return the queries for `about_failures`."""
     failed = {"window_s": FAILED_WINDOW_S, "max_rows": FAILED_MAX_ROWS}
+    lost = {"window_s": LOST_WINDOW_S, "max_rows": LOST_MAX_ROWS}
     return {
+        "lost_follow_ups": Query("monitoring/lost_follow_ups", lost, list),
         "failed": Query("monitoring/failed_kinds", failed, list),
         "retried": Query("monitoring/retried_kinds", {"max_rows": FAILED_MAX_ROWS}, list),
         "recent": statistics.sums("queue", None, FAILURE_WINDOW_S),
@@ -46,6 +50,7 @@ def queries() -> dict[str, Query[Any]]:
 def about_failures(facts: Mapping[str, Any]) -> Iterator[Finding]:
     """Report jobs that have failed permanently, and queues in which many attempts fail."""
     yield from _failed(facts["failed"], facts["rules"])
+    yield from map(_lost_follow_ups, facts["lost_follow_ups"])
     # Each queue is judged by itself, so that a busy, healthy queue can't hide a failing one.
     for queue, share in _failing(facts["recent"]).items():
         retried = [row for row in facts["retried"] if row["queue"] == queue]
@@ -100,6 +105,24 @@ def _failed(kinds: list[Row], active: list[Row]) -> Iterator[Finding]:
             workflow_kind=workflow_kind,
             search=search,
         )
+
+
+def _lost_follow_ups(row: Row) -> Finding:
+    at_least = "at least " if row["looked"] == LOST_MAX_ROWS else ""
+    return Finding(
+        "lost_follow_ups",
+        Severity.WARNING,
+        f"The on_failed follow-ups of the kind {row['kind']} couldn't be enqueued",
+        f"Failed without them in the last {format_span(LOST_WINDOW_S)}: "
+        f"{at_least}{quantity(row['jobs'])}. The latest is job {row['job_id']}.",
+        "The cause is at the end of the job's traceback. Correct on_failed, and enqueue the "
+        "missing jobs yourself, or retry the failed jobs.",
+        f"awa job show {row['job_id']}",
+        queues=tuple(row["queues"][:NAMES_MAX]),
+        subject=row["kind"],
+        kind=row["kind"],
+        job_id=row["job_id"],
+    )
 
 
 def _retry_advice(retried: str, failures: Row) -> str:

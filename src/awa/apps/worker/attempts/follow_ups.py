@@ -6,7 +6,7 @@ are checked at once and kept with the attempt. If the attempt ends in another wa
 
 from collections import Counter
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
 
 from awa.apps.worker.support.exceptions import only_exceptions
 from awa.core import context
@@ -14,12 +14,17 @@ from awa.core.db.run import Connection
 from awa.core.engine.inserting.enqueue import enqueue_follow_ups
 from awa.core.engine.inserting.published import for_later, with_published
 from awa.core.engine.observing import metrics
+from awa.core.engine.working.finish import AttemptError
+from awa.core.errors import text_of
 from awa.core.job import ENQUEUED_BY_KEY, Job
+from awa.core.json import bounded
 from awa.core.options import JobOptions, check_options
 from awa.core.tasks.draft_connections import FOR_LATER_JOBS, refuse_unused
 from awa.core.tasks.prepare import NewJob, check_complete, prepare, prepare_unchecked
 from awa.core.tasks.task import FollowUps, Tasks
 from awa.core.telemetry import tracing
+
+CAUSE_MAX_CHARS: Final = 1_000
 
 
 def make_follow_up(args: object, options: JobOptions, tasks: Tasks) -> NewJob:
@@ -46,12 +51,30 @@ def follow_ups_from(hook: FollowUps[Any], job: Job[Any], tasks: Tasks) -> list[N
     for follow_up in jobs:
         options = follow_up.options
         metadata = context.with_scope(options.get("metadata", {}), job.metadata)
-        if "unique_opts" in options and (keys := sorted(job.context)):
+        keys = sorted(key for key, value in job.context.items() if value is not None)
+        if "unique_opts" in options and keys:
             # Without a declared scope, the whole context counts. Nobody could act on a refusal.
             metadata = {context.SCOPE_KEY: keys, **metadata}
         options["metadata"] = {**metadata, **inherited}
         check_complete(options)
     return [for_later(new, call, {}, tasks) for new, call in zip(jobs, calls, strict=True)]
+
+
+def loss_note(problem: BaseException) -> str:
+    """Return the line of a job's traceback that says why its `on_failed` jobs are missing."""
+    cause = bounded(f"{type(problem).__name__}: {text_of(problem)}", CAUSE_MAX_CHARS)
+    return f"the follow-ups of on_failed couldn't be enqueued: {cause}"
+
+
+def with_loss(error: AttemptError | None, problem: BaseException) -> AttemptError:
+    """Add that line to an attempt's error, whose message stays, because programs compare it.
+
+    An attempt that starts to wait for a callback has no error yet.
+    """
+    if error is None:
+        return {"error": loss_note(problem), "kind": "LostFollowUps", "lost_follow_ups": True}
+    traceback = "\n".join(filter(None, [error.get("traceback"), loss_note(problem)]))
+    return {**error, "traceback": traceback, "lost_follow_ups": True}
 
 
 async def insert_follow_ups(conn: Connection, jobs: Sequence[NewJob]) -> None:

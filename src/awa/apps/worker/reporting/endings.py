@@ -4,8 +4,10 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Final, cast
 
 from awa.apps.worker.attempts.attempt import Attempt
+from awa.apps.worker.attempts.follow_ups import with_loss
 from awa.apps.worker.attempts.interruptions import shutdown_notes
 from awa.apps.worker.attempts.results import RETURNED, AttemptResult
+from awa.apps.worker.attempts.secrets import without_secrets
 from awa.apps.worker.reporting.failures import Failure
 from awa.apps.worker.running.execution import is_final, outcome_after
 from awa.apps.worker.running.thread_calls import attempts_with_calls
@@ -51,8 +53,11 @@ def as_ascii(error: AttemptError) -> AttemptError:
 
 def without_followers(attempt: Attempt, ending: AttemptResult, problem: Exception) -> AttemptResult:
     """Return a failure instead of the completion, because the follow-ups can't be stored."""
+    had_on_failed = attempt.if_failed is not None
     attempt.set_followers(None)
     if ending.outcome not in {"completed", "waiting"}:
+        if had_on_failed:
+            return without_secrets(attempt, ending._replace(error=with_loss(ending.error, problem)))
         return ending
     sentence = f"the follow-ups could not be stored: {problem}"
     return AttemptResult(outcome_after(problem), error={"error": sentence, "kind": UNSTORABLE})

@@ -16,7 +16,7 @@ import pydantic
 from awa.apps.worker.attempts.attempt import Attempt, StopReason
 from awa.apps.worker.attempts.crash_records import stop_culprit
 from awa.apps.worker.attempts.expiry import Expired, refuse_expired
-from awa.apps.worker.attempts.follow_ups import follow_ups_from
+from awa.apps.worker.attempts.follow_ups import follow_ups_from, with_loss
 from awa.apps.worker.attempts.interruptions import must_not_restart
 from awa.apps.worker.attempts.results import COMPLETED, RETURNED, AttemptResult, Writes
 from awa.apps.worker.attempts.return_values import completed
@@ -166,6 +166,9 @@ def _ended(
         if ending.error is None and is_final(attempt, ending):
             ending = ending._replace(error=_NO_ATTEMPT_LEFT)
         if task is None or job is None:
+            if task and task.on_failed and is_final(attempt, ending):
+                unread = ValueError("the job's arguments can't be read")
+                ending = ending._replace(error=with_loss(ending.error, unread))
             return with_backoff(attempt, task, ending)
         raised = ending.exception if ending.delay_s is None else None  # RetryAfter always retries
         if raised is not None and not is_retried(raised, task.autoretry_for):
@@ -265,7 +268,8 @@ def _with_follow_ups(
         try:
             if_failed = follow_ups_from(task.on_failed, job, attempt.tasks)
             attempt.set_followers(attempt.followers, if_failed)
-        except Exception:
+        except Exception as problem:
+            ending = ending._replace(error=with_loss(ending.error, problem))
             row = attempt.row
             log.exception(
                 "on_failed of %s failed for job %d, so it has no follow-ups", row.kind, row.job_id
@@ -348,6 +352,8 @@ def past_timeout(attempt: Attempt, message: str) -> AttemptResult:
         message += "; its retry and its concurrency key wait until Django's ORM has returned"
     # The database makes a concurrency key or a workflow wait for such a handler.
     error = AttemptError(error=message, kind="TimeoutError", still_running=True)
+    if ending.error and "lost_follow_ups" in ending.error:
+        error.update({"traceback": ending.error["traceback"], "lost_follow_ups": True})
     return without_secrets(attempt, ending._replace(error=error))
 
 

@@ -322,6 +322,14 @@ async def take_pending_hooks(conn: Connection, kinds: Sequence[str], *, max_rows
     return sorted(hooks, key=lambda row: int(row["owed_id"]))
 
 
+async def note_lost_follow_ups(
+    conn: Connection, job_id: int, failed_at: datetime, note: str
+) -> None:
+    """Add a line to the traceback of a failed job whose `on_failed` jobs weren't enqueued."""
+    params = {"id": job_id, "failed_at": failed_at, "note": note}
+    await run.count(conn, "maintaining/note_lost_follow_ups", params)
+
+
 async def record_on_failed_kinds(conn: Connection, runtime_id: UUID, kinds: Sequence[str]) -> None:
     """Record the kinds for which a runtime has `on_failed` hooks."""
     await run.count(conn, "maintaining/record_on_failed", {"id": runtime_id, "kinds": list(kinds)})

@@ -247,6 +247,17 @@ RETURNING o.id AS owed_id, o.job_id AS id, o.kind, o.queue, 'failed' AS state, o
           o.metadata, o.errors, o.progress, o.run_at, o.created_at, o.attempted_at, o.finalized_at
 
 
+-- name: note_lost_follow_ups
+-- Adds a line to the last traceback of a job, unless it has been retried since it failed.
+-- index: finished_jobs primary key
+-- params: id, failed_at, note
+UPDATE awa.finished_jobs f
+   SET errors = jsonb_set(f.errors, '{-1}', f.errors -> -1 || jsonb_build_object(
+           'traceback', concat_ws(chr(10), f.errors -> -1 ->> 'traceback', %(note)s::text),
+           'lost_follow_ups', true))
+ WHERE f.job_id = %(id)s AND f.finalized_at = %(failed_at)s AND f.errors -> -1 IS NOT NULL
+
+
 -- name: mark_positions
 -- Returns the last position, a new mark, and whether all transactions up to a mark have ended.
 -- params: mark (a transaction ID, or null)

@@ -34,6 +34,7 @@ class AttemptError(TypedDict, total=False):
     keeps_key: bool  # its handler or a thread goes on, and keeps any concurrency key; not stored
     wait: Literal["pacing", "requested"]  # set if the handler has asked for the retry itself
     arguments: Sequence[str]  # the argument names that this version of the task doesn't know
+    lost_follow_ups: bool  # the jobs of on_failed weren't enqueued; the traceback says why
     exit: str  # how the handler's process ended, in words
     crashes: int  # the crashes of shared processes that the job was in, including this one
     shared_with: int  # how many other jobs were running in this crash
