@@ -2,7 +2,6 @@
 
 import os
 import signal
-import subprocess
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -10,6 +9,7 @@ from typing import Any
 import pytest
 
 from awa.embedded.pidfile import is_alive
+from tests.apps.supervisor.states import is_running
 from tests.fixtures.commands import KILL_AFTER, LAST_REPLY, UNWIND, Awa, Program, Start, with_limits
 from tests.fixtures.waiting import until
 
@@ -250,12 +250,6 @@ def test_workers_shut_down_gracefully_if_the_supervisor_is_killed(
     program.end()  # the workers have closed their output
     assert rows("SELECT state FROM awa.jobs") == [("completed",)]
     assert {state for (state,) in rows("SELECT state FROM awa.runtimes")} == {"stopped"}
-
-
-def is_running(pid: int) -> bool:
-    """Return whether a process lives. In a container, nobody may remove it after its end."""
-    state = subprocess.run(["ps", "-o", "stat=", str(pid)], capture_output=True, check=False)
-    return state.stdout.strip()[:1] not in (b"", b"Z")
 
 
 @pytest.mark.parametrize("killed", ["worker", "supervisor", "group"])

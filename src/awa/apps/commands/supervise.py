@@ -24,6 +24,7 @@ from awa.apps.supervisor.health import serve_health
 from awa.apps.supervisor.link import SupervisorLink
 from awa.apps.supervisor.policy import Policy
 from awa.apps.supervisor.supervisor import StartFailed, Stopped, Supervisor
+from awa.apps.supervisor.terminal import on_ctrl_z
 from awa.apps.worker.support.exceptions import is_port_taken
 from awa.core.errors import AwaError
 from awa.core.log_writer import is_output_full, never_stalling, writer
@@ -151,7 +152,10 @@ async def _supervise(
     burst: bool,
 ) -> Stopped:
     """Run until a signal, and return how the processes ended."""
-    with until_stopped(out, STOPPING, end_now=supervisor.kill) as stop:
+    with (
+        until_stopped(out, STOPPING, end_now=supervisor.kill) as stop,
+        on_ctrl_z(supervisor.suspend),
+    ):
         stop_on_hangup(stop)
         async with serve_health(supervisor, listener):
             try:

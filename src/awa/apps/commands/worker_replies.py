@@ -85,6 +85,7 @@ def replies(client: RunMethods) -> Mapping[str, Callable[..., Any]]:
         **_replacement_replies(running, workers, loop),
         "add_maintenance": add_maintenance,
         "stopping": stopping,
+        "pool_pids": running.processes.pids,
         "handed_back": lambda: asyncio.run(_hand_back_if_blocked(workers())),
         "metrics": metrics,
         "database": database,

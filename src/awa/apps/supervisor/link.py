@@ -21,6 +21,7 @@ from multiprocessing import current_process
 from typing import Any, Final
 
 from awa.apps.supervisor import groups
+from awa.apps.supervisor.terminal import keep_input_from_programs
 from awa.apps.worker.attempts.starts import StartPage
 from awa.core.log_writer import never_stalling
 from awa.core.logs import Log
@@ -83,6 +84,7 @@ class SupervisorLink:
         self._witness.set_inheritable(False)
         self._is_orphaned = False
         os.setsid()
+        keep_input_from_programs(self._witness)
         atexit.register(self._end_programs)  # it runs after the handlers of the application
         if config.starts_fd is not None:
             StartPage.of_process = StartPage(config.starts_fd)
@@ -144,18 +146,20 @@ class SupervisorLink:
         """Shut down, because the supervisor has died."""
         self._is_orphaned = True
         if groups.has_ended(self._witness):
-            self._end_programs()
+            os.killpg(os.getpid(), signal.SIGKILL)
         if self.config.number != MAINTENANCE:
             log.error("the supervisor of this worker has died, shutting down")
         os.kill(os.getpid(), signal.SIGTERM)
         time.sleep(self._shutdown_timeout_s + KILL_AFTER_S)
         log.error("the worker didn't shut down in time, ending at once")
-        self._end_programs()
+        groups.end_group_later(os.getpid())
+        os.kill(os.getpid(), signal.SIGKILL)
 
     def _end_programs(self) -> None:
-        """Kill this process and its group, if the supervisor can't do that any more."""
-        if self._is_orphaned:
-            groups.kill_group(os.getpid())
+        """End the programs of unfinished attempts, if the supervisor can't do that any more."""
+        page = StartPage.of_process
+        if self._is_orphaned and page is not None and page.has_unfinished():
+            groups.end_group_later(os.getpid())
 
 
 def _reset_signals() -> None:

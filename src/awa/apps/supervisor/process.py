@@ -15,11 +15,13 @@ from uuid import UUID
 from pydantic import TypeAdapter
 
 from awa.apps.supervisor.forks import Fork, start_process
-from awa.apps.supervisor.groups import kill_group, witness
+from awa.apps.supervisor.groups import witness
 from awa.apps.supervisor.link import KILL_AFTER_S, MAINTENANCE, ProcessConfig
-from awa.apps.worker.attempts.starts import new_file, read_runtimes, read_starts
+from awa.apps.worker.attempts.starts import has_unfinished, new_file, read_runtimes, read_starts
+from awa.apps.worker.processes.keeper import end_group
 from awa.apps.worker.support.status import WorkerStatus
 from awa.core.errors import DatabaseError, SchemaNotMigrated
+from awa.core.support.waiting import in_daemon_thread
 from awa.core.telemetry.metrics import Family
 from awa.core.units.formatting import describe_exit
 
@@ -177,12 +179,24 @@ class WorkerProcess:
             self._process.terminate()
 
     def kill(self) -> None:
-        """End the process and its programs at once."""
+        """End the process at once."""
         self.killed = True
         with suppress(ProcessLookupError):
             self._process.kill()
-        if not self.exited.done():
-            kill_group(self.pid)
+
+    def has_unfinished(self) -> bool:
+        """Return whether an attempt can run again if the process ends, as far as it has told."""
+        if self._starts_file.closed:
+            return False
+        # A handler that outlives its attempt has no cell. After a shutdown, no runtime is left.
+        status = self.received.get("status") if self.runtimes() else None
+        has_threads = bool(status and (status["busy"] or status["abandoned"]))
+        return has_threads or has_unfinished(self._starts_file.fileno())
+
+    async def groups(self) -> list[int]:
+        """Return the process groups of the process and of its pool."""
+        pool = await self.request("pool_pids", LAST_REPLY_S) if self.is_working else None
+        return [self.pid, *(pool or ())]
 
     async def running_jobs(self) -> int | None:
         """Return how many jobs are running, or None if the process doesn't reply at once."""
@@ -215,8 +229,9 @@ class WorkerProcess:
     async def _exit(self) -> int:
         with self._starts_file as file:
             code = await self._process.wait()
-            kill_group(self.pid)
             self.starts = read_starts(file)
+            if self.has_unfinished():
+                await in_daemon_thread(end_group, self.pid)
         # The last messages may still be unread. A daemon that a handler has forked may keep the
         # connection open.
         await asyncio.wait((self._reading,), timeout=LAST_MESSAGES_S)

@@ -16,10 +16,12 @@ from typing import Any, Final, NamedTuple
 
 from awa.apps.supervisor import metrics
 from awa.apps.supervisor.crashes import CrashReports
+from awa.apps.supervisor.groups import end_group_later
 from awa.apps.supervisor.link import MAINTAINING_WORKERS, MAINTENANCE, STAND_IN, ProcessConfig
 from awa.apps.supervisor.policy import Policy
 from awa.apps.supervisor.process import REPLY_TIMEOUT_S, WorkerProcess, reap_orphans
 from awa.apps.supervisor.replacement import NO_CONNECTIONS, NO_SUCCESSOR, Cause, Replacement
+from awa.apps.supervisor.terminal import stop_with
 from awa.apps.supervisor.unresponsive import UnresponsiveProcesses
 from awa.apps.worker.support.status import WorkerStatus
 from awa.core.errors import deleted_directory
@@ -137,6 +139,17 @@ class Supervisor:
         running = await asyncio.gather(*(process.running_jobs() for process in processes))
         for process, jobs in zip(processes, running, strict=True):
             _kill(process, "was killed because of the second signal", jobs)
+            if process.has_unfinished():
+                end_group_later(process.pid)
+
+    async def suspend(self) -> None:
+        """Stop all processes and their programs together with this one, until it is continued."""
+        groups = await asyncio.gather(*(process.groups() for process in self.processes))
+        launched = [process.pid for process in self.processes]  # also meanwhile
+        stop_with(sorted(set(launched).union(*groups)))
+        self.healthy_s = monotonic()
+        for process in self.processes:
+            process.responded_s = monotonic()
 
     def metrics_text(self, *more: Sequence[Family]) -> bytes:
         """Return the latest metrics of all processes, and others, in Prometheus's text format."""

@@ -28,6 +28,17 @@ SELECT j.id, j.run_at, clock_timestamp(), d.job_id IS NOT NULL
  WHERE j.id = ANY (%(ids)s);
 
 
+-- name: unfinished_job
+-- Returns one of these jobs that can still run.
+-- index: the indexes of awa.job_places
+-- bound: the given jobs
+-- params: ids
+SELECT j.id
+  FROM awa.job_places j
+ WHERE j.id = ANY (%(ids)s) AND j.state NOT IN ('completed', 'failed', 'cancelled')
+ LIMIT 1;
+
+
 -- name: stack_requests
 -- Returns the jobs whose stacks were requested from a runtime.
 -- bound: the requests of the last hour

@@ -15,6 +15,7 @@ from uuid import UUID, uuid4
 from awa.apps.worker.attempts.attempt import ENDED, UNWIND_S, Attempt, StopReason, WorkerLedger
 from awa.apps.worker.attempts.cancellation import drop, read_control
 from awa.apps.worker.attempts.interruptions import cut_off
+from awa.apps.worker.attempts.programs import settle_programs
 from awa.apps.worker.attempts.results import RETURNED
 from awa.apps.worker.attempts.starts import StartPage, uptime_s
 from awa.apps.worker.claiming.controls import Controls
@@ -35,7 +36,11 @@ from awa.apps.worker.running.execution import past_deadline, past_timeout
 from awa.apps.worker.running.hooks import Hooks
 from awa.apps.worker.running.lifespans import Lifespans
 from awa.apps.worker.running.runners import THREAD_CHECK_S
-from awa.apps.worker.running.thread_calls import HUNG_AFTER_S, has_young_calls
+from awa.apps.worker.running.thread_calls import (
+    HUNG_AFTER_S,
+    attempts_with_calls,
+    has_young_calls,
+)
 from awa.apps.worker.running.timeouts import keeps_unique_key
 from awa.apps.worker.running.workflows import Journals
 from awa.apps.worker.support.connections import Connections
@@ -247,6 +252,7 @@ class Worker:
         self.finisher.stop()
         await end_tasks(self._finishing, self.end_s - monotonic())
         returned = max(self.finisher.returned - before, 0)
+        await settle_programs(self.ledger, self._stopped_halfway(running), self.pool)
         if self.hooks is not None:
             self.hooks.close()
             # Leave time to unregister.
@@ -267,6 +273,11 @@ class Worker:
         self.report_slots()
         metrics.stopped(self.runtime_id, returned)
         return returned
+
+    def _stopped_halfway(self, running: list[Attempt]) -> list[Attempt]:
+        """Return the attempts that the shutdown has stopped, and those whose code still runs."""
+        stopped = [attempt for attempt in running if attempt.saw_stop]
+        return [*stopped, *self.ledger.cut_off_s, *self.running(), *attempts_with_calls()]
 
     def _count_requeued(self, attempts: list[Attempt]) -> int:
         """Return how many of these attempts' jobs are back in their queue.

@@ -3,6 +3,7 @@
 import asyncio
 import math
 from abc import ABC, abstractmethod
+from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from copy import deepcopy
 from datetime import datetime
@@ -37,6 +38,7 @@ from awa.core.telemetry import tracing
 PROGRESS_KEY: Final = "_awa_progress"
 # How long a cancelled handler may take to end.
 UNWIND_S: Final = 1.0
+RETRIED_MAX_JOBS: Final = 1_000
 
 
 class State(Enum):
@@ -507,6 +509,7 @@ class WorkerLedger(Ledger[Attempt]):
         "on_failed",
         "on_timeout",
         "processes",
+        "retried_ids",
         "start_until_s",
         "steps_until_s",
         "stopping",
@@ -545,6 +548,8 @@ class WorkerLedger(Ledger[Attempt]):
         self.may_keep_keys: bool = False
         # The positions of the ended attempts that keys or retries wait for; monotonic clock.
         self.kept_since_s: dict[int, float] = {}
+        # The latest failed jobs that may have left a program; see programs.py.
+        self.retried_ids: deque[int] = deque(maxlen=RETRIED_MAX_JOBS)
         # All kinds that this runtime knows, as registered.
         self.kinds: list[str] = []
         # The threads that run a call of `asyncio.to_thread`, and the attempts that made the calls.

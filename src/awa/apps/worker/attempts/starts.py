@@ -1,7 +1,8 @@
 """Note which attempts have started, in memory that the supervisor reads after a crash.
 
 The memory begins with a table of runtime ids, because a process has a runtime in each database of a
-fleet. Cells follow. Each is 0, or holds a row of that table and the position of an attempt.
+fleet. Cells follow. Each is 0, or holds a row of that table and the position of an attempt. The
+first cell isn't 0 if the process has left an attempt unfinished at its shutdown.
 """
 
 import mmap
@@ -18,6 +19,7 @@ RUNTIMES_MAX: Final = 1_024
 CELLS_MAX: Final = 1 << 19
 _POSITION_BITS: Final = 53
 _ID_BYTES: Final = 16
+_CELL_BYTES: Final = 8
 _TABLE_BYTES: Final = RUNTIMES_MAX * _ID_BYTES
 _NO_ID: Final = bytes(_ID_BYTES)
 
@@ -39,7 +41,7 @@ def new_file() -> IO[bytes]:
     else:
         folder = _MEMORY if os.access(_MEMORY, os.W_OK) else None
         file = tempfile.TemporaryFile(dir=folder)  # noqa: SIM115 (the caller closes it)
-    file.truncate(_TABLE_BYTES + 8 * CELLS_MAX)
+    file.truncate(_TABLE_BYTES + _CELL_BYTES * CELLS_MAX)
     return file
 
 
@@ -54,15 +56,20 @@ def read_starts(file: IO[bytes]) -> dict[UUID, list[int]]:
     """Return the runtimes of a process that has ended, and the positions of started attempts."""
     file.seek(0)
     table = file.read(_TABLE_BYTES)
-    cells = file.read().rstrip(b"\0")
+    cells = file.read()[_CELL_BYTES:].rstrip(b"\0")
     ids = [table[at : at + _ID_BYTES] for at in range(0, _TABLE_BYTES, _ID_BYTES)]
     rows: dict[int, list[int]] = {
         row: [] for row, runtime_id in enumerate(ids) if runtime_id != _NO_ID
     }
-    for cell in filter(None, memoryview(cells + bytes(-len(cells) % 8)).cast("Q")):
+    for cell in filter(None, memoryview(cells + bytes(-len(cells) % _CELL_BYTES)).cast("Q")):
         row, position = divmod(cell, 1 << _POSITION_BITS)
         rows.get(row, []).append(position)
     return {UUID(bytes=ids[row]): positions for row, positions in rows.items()}
+
+
+def has_unfinished(fd: int) -> bool:
+    """Return whether an attempt is running, or the process has left one at its shutdown."""
+    return bool(os.pread(fd, _CELL_BYTES * CELLS_MAX, _TABLE_BYTES).strip(b"\0"))
 
 
 class StartPage:
@@ -87,6 +94,14 @@ class StartPage:
     def remove_runtime(self, offset: int) -> None:
         """Remove a runtime that has ended, and has freed its cells."""
         self._id(offset >> _POSITION_BITS)[:] = _NO_ID
+
+    def note_unfinished(self) -> None:
+        """Record that the shutdown leaves an attempt that can run again."""
+        self.cells[0] = 1
+
+    def has_unfinished(self) -> bool:
+        """Return whether an attempt is running, or was left at the shutdown."""
+        return any(self.cells[: self._used + 1])
 
     def new_cell(self) -> int:
         """Return a cell that has never been used."""

@@ -1,4 +1,4 @@
-"""The parent of a pool process. It kills that process and its programs when they have to end.
+"""The parent of a pool process. It kills that process, and the programs of an unfinished job.
 
 The process can't do this itself: it may hold the GIL, or have crashed. On Linux, programs whose
 parent ends become children of the keeper, so they can't escape through a group or session of their
@@ -24,6 +24,12 @@ from typing import Final, NoReturn
 
 POOL_MODULE: Final = "awa.apps.worker.processes.child"
 KILL_MAX_ROUNDS: Final = 100
+# The time between SIGTERM and SIGKILL. Python's resource tracker ignores the former, and uses this
+# time to free the shared memory of the dead process.
+TERMINATE_MAX_S: Final = 1.0
+TERMINATE_CHECK_S: Final = 0.01
+# As the beginning of a job: no program outside of the process group counts as the job's.
+_NEVER_S: Final = 1e15
 _PR_SET_CHILD_SUBREAPER: Final = 36
 _READ_MAX_BYTES: Final = 4096
 
@@ -48,23 +54,51 @@ def main(socket_fd: int, import_path: list[str], module: str = POOL_MODULE) -> N
 
 
 @contextmanager
-def _job(began_s: ctypes.c_double) -> Iterator[None]:
-    if sys.platform == "linux":
+def _job(began_s: ctypes.c_double, *, spares_daemons: bool = False) -> Iterator[None]:
+    began_s.value = _NEVER_S
+    if sys.platform == "linux" and not spares_daemons:
         began_s.value = time.clock_gettime(time.CLOCK_BOOTTIME)
-    try:
-        yield
-    finally:
-        began_s.value = 0
+    yield
+    began_s.value = 0  # not if Python closes this generator at its exit
 
 
 def _keep(pid: int, began_s: ctypes.c_double) -> NoReturn:
     status = _wait_for_end(pid)
     if status is None:
-        _kill(pid)  # it may not have its group yet
-    _kill(-pid)
+        _kill(pid)
+        status = os.waitpid(pid, 0)[1]
     if began_ticks := int(began_s.value * os.sysconf("SC_CLK_TCK")):
+        signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # a zombie would count as a member
+        _reap_programs()
+        end_group(pid)
         _kill_programs(pid, began_ticks)
-    _exit_like(os.waitpid(pid, 0)[1] if status is None else status)
+    _exit_like(status)
+
+
+def end_group(group: int) -> None:
+    """End the programs in a process group, and kill those that don't end in time."""
+    until_s = time.monotonic() + TERMINATE_MAX_S
+    is_left = signal_group(group, signal.SIGTERM)
+    while is_left and time.monotonic() < until_s:
+        time.sleep(TERMINATE_CHECK_S)
+        is_left = signal_group(group, 0)
+    if is_left:
+        signal_group(group, signal.SIGKILL)
+
+
+def signal_group(group: int, number: int) -> bool:
+    """Send a signal to a process group. Returns False if no member could get it."""
+    try:
+        os.killpg(group, number)
+    except ProcessLookupError, PermissionError:  # the latter: sudo, or zombies on macOS
+        return False
+    return True
+
+
+def _reap_programs() -> None:
+    with suppress(ChildProcessError):
+        while os.waitpid(-1, os.WNOHANG)[0]:
+            pass
 
 
 def _wait_for_end(pid: int) -> int | None:

@@ -12,7 +12,7 @@ import os
 import pickle
 import sys
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, ExitStack, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 from uuid import UUID
@@ -48,8 +48,10 @@ if TYPE_CHECKING:
 
 ALIVE_INTERVAL_S: Final = 1.0
 
+type AsJob = Callable[..., AbstractContextManager[None]]
 
-def serve(socket_fd: int, _: object) -> None:
+
+def serve(socket_fd: int, as_job: AsJob) -> None:
     """Serve the worker until it disconnects. The keeper calls this."""
     faulthandler.enable()
     link = Parent(socket_fd)
@@ -61,7 +63,7 @@ def serve(socket_fd: int, _: object) -> None:
     except BaseException as problem:
         link.send("reply", question, pack_error(problem))
         return
-    run_worker_loop(_Server(link, application).serve(question))
+    run_worker_loop(_Server(link, application, as_job).serve(question))
 
 
 class _Running(NamedTuple):
@@ -72,8 +74,11 @@ class _Running(NamedTuple):
 class _Server:
     """Runs the jobs that the worker sends, each of which it identifies by a number."""
 
-    def __init__(self, link: Parent, application: Application) -> None:
+    def __init__(self, link: Parent, application: Application, as_job: AsJob) -> None:
         self.application = application
+        self._as_job = as_job
+        self._unfinished = ExitStack()  # while it is open, the programs end with this process
+        self._has_handed_back = False
         self._link = link
         self._running: dict[int, _Running] = {}
         self._mask = Mask.of(application.settings.masked_keys)
@@ -95,10 +100,13 @@ class _Server:
             self._keep_alive()
             while (message := await messages.get()) is not None:
                 await self._received(message)
+            self._has_handed_back |= bool(self._running)
 
     async def _received(self, message: Any) -> None:
         match message:
             case "run", number, Start() as start:
+                if not (self._running or self._has_handed_back):
+                    self._unfinished.enter_context(self._as_job(spares_daemons=True))
                 attempt = self._attempt(number, start)
                 task = asyncio.create_task(self._run(number, attempt))
                 self._running[number] = _Running(attempt, task)
@@ -147,6 +155,9 @@ class _Server:
             await asyncio.sleep(SYNC_INTERVAL_S)
         sys.stdout.flush()
         del self._running[number]
+        self._has_handed_back |= attempt.why is StopReason.SHUTDOWN
+        if not (self._running or self._has_handed_back):
+            self._unfinished.close()
         if of_steps := attempt.secrets().of_steps:
             self._link.send("secrets", number, of_steps)
         self._link.send("ended", number, attempt.take_reports(), reply)

@@ -21,6 +21,7 @@ from uuid import UUID
 from awa.apps.worker.attempts.attempt import Attempt, StopReason, WorkerLedger
 from awa.apps.worker.attempts.follow_ups import insert_follow_ups
 from awa.apps.worker.attempts.interruptions import log_interruption, must_not_restart
+from awa.apps.worker.attempts.programs import note_retry
 from awa.apps.worker.attempts.results import RETURNED, AttemptResult, Writes
 from awa.apps.worker.attempts.return_values import unstored
 from awa.apps.worker.reporting.endings import (
@@ -114,6 +115,8 @@ class Finisher:
             log_interruption(attempt, ending.outcome)
         if ending is RETURNED:
             self.returned += 1
+        elif ending.outcome == "retried":
+            note_retry(attempt)
         elif ending.value is not None:
             self._waiting_bytes += len(ending.value)
         if not self._waiting:
