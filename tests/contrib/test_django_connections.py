@@ -10,7 +10,7 @@ from asgiref.sync import sync_to_async
 from django.db import Error, connection, transaction
 
 import awa
-from awa.apps.worker.running.event_loop import watch_threads
+from awa.apps.worker.running.event_loop import HandlerExecutor
 from awa.core.tasks.scopes import application_code
 from tests.fixtures.waiting import eventually
 
@@ -102,7 +102,7 @@ async def test_persistent_connection_is_kept_until_it_is_lost(
 
 @pytest.mark.parametrize("place", [*PLACES, "ended thread"])
 async def test_expired_connection_is_closed_after_its_use(client, opened, place):
-    watch_threads(asyncio.get_running_loop())
+    asyncio.get_running_loop().set_default_executor(HandlerExecutor())
     run = await start(client, place)
     assert await run()
     await eventually(lambda: all(each.connection is None for each in opened))
@@ -127,7 +127,7 @@ async def test_connection_of_to_thread_expires_only_between_jobs(client, opened)
         return sessions
 
     await client.start([("default", 2)], roles=["worker"])
-    watch_threads(asyncio.get_running_loop())
+    asyncio.get_running_loop().set_default_executor(HandlerExecutor())
     sessions = await client.result(await iterate.enqueue(), 60)
     assert sessions == [sessions[0]] * 4
     assert len(opened) == 1

@@ -14,7 +14,6 @@ from sentry_sdk.integrations.logging import LoggingIntegration
 from sentry_sdk.transport import Transport
 
 import awa
-from awa.apps.worker.running.event_loop import watch_threads
 from awa.contrib.sentry import instrument
 from awa.core.telemetry import tracing
 from awa.testing import drain, run_job
@@ -110,7 +109,6 @@ async def test_timeout_is_reported_once_although_its_thread_goes_on(events, clie
     instrument(client)
     handler = call_in_thread if is_async else call_server
     task = client.task(handler, timeout=0.2, max_attempts=1, concurrency_key="a", sequential=True)
-    watch_threads(asyncio.get_running_loop())
     await client.start(["default"], roles=["worker"])
     await client.wait_job(await task.enqueue(), timeout=60)
     may_end.set()

@@ -8,7 +8,6 @@ from functools import partial
 import pytest
 
 import awa
-from awa.apps.worker.running.event_loop import watch_threads
 from awa.testing import drain
 from tests.fixtures.waiting import eventually
 from tests.workflows.shop import later, open_shop
@@ -271,7 +270,6 @@ async def test_running_loser_is_notified_and_ends_as_cancelled(client):
 
 @pytest.mark.long
 async def test_child_fails_only_when_its_thread_has_ended(client):
-    watch_threads(asyncio.get_running_loop())
     began, may_end, threads, attempts = threading.Event(), threading.Event(), [], []
 
     def pay():

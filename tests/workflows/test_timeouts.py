@@ -8,7 +8,6 @@ from contextlib import suppress
 import pytest
 
 import awa
-from awa.apps.worker.running.event_loop import watch_threads
 from awa.testing import drain, run_job
 from tests.fixtures.waiting import eventually
 from tests.workflows.shop import later, open_shop
@@ -116,7 +115,6 @@ class Bank:
 @pytest.mark.parametrize("way", ["race", "finally", "to_thread", "pool", "option", "block"])
 async def test_refund_waits_for_the_thread_of_its_charge(client, caplog, way):
     bank = Bank()
-    watch_threads(asyncio.get_running_loop())
 
     async def charge_and_refund():
         try:
@@ -158,7 +156,6 @@ async def test_refund_waits_for_the_thread_of_its_charge(client, caplog, way):
 @pytest.mark.parametrize("way", ["race", "nested", "child", "option", "timeout"])
 async def test_workflow_goes_on_beside_a_loser_with_wait_false(client, way):
     bank, hasty = Bank(), awa.step.options(wait=False)
-    watch_threads(asyncio.get_running_loop())
 
     @client.task
     def charge() -> None:

@@ -39,6 +39,12 @@ SELECT j.id
  LIMIT 1;
 
 
+-- name: has_written
+-- Returns whether the application's transaction has written or locked rows.
+-- bound: no table
+SELECT pg_catalog.txid_current_if_assigned() IS NOT NULL;
+
+
 -- name: stack_requests
 -- Returns the jobs whose stacks were requested from a runtime.
 -- bound: the requests of the last hour

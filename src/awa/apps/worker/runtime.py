@@ -40,6 +40,7 @@ from awa.apps.worker.running.thread_calls import (
     HUNG_AFTER_S,
     attempts_with_calls,
     has_young_calls,
+    watch_threads,
 )
 from awa.apps.worker.running.timeouts import keeps_unique_key
 from awa.apps.worker.running.workflows import Journals
@@ -181,6 +182,7 @@ class Worker:
         self.journals.prepare()
         async with contextlib.AsyncExitStack() as undo:
             if self.queues:
+                watch_threads(asyncio.get_running_loop())
                 await self._lifespans.open()
                 undo.push_async_callback(self._lifespans.close, self.settings.shutdown_timeout_s)
                 prepare_frameworks()

@@ -5,13 +5,25 @@ its calls in other threads. The scopes apply to the whole process, because a bat
 client.
 """
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, ExitStack
 from contextvars import ContextVar
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 framework_scopes: Final[list[Callable[[], AbstractContextManager[None]]]] = []
 thread_preparations: Final[list[Callable[[], None]]] = []
+
+
+class StepScopes(Protocol):
+    """Wraps the steps of the current job. `is_alone`: no other step can run at the same time."""
+
+    def call(self, function: Callable[[], object], *, is_alone: bool) -> object: ...
+
+    async def run(self, work: Awaitable[object], *, is_alone: bool) -> object: ...
+
+
+# None unless the process has a framework whose state must not pass from one step to another.
+STEP_SCOPES: Final[ContextVar[StepScopes | None]] = ContextVar("awa_step_scopes", default=None)
 
 
 def application_code() -> AbstractContextManager[object, Any]:

@@ -17,6 +17,7 @@ from awa.core.outcome import Decision, decision_in, terminal_error_in
 from awa.core.support.annotations import IMPORT_HINT
 from awa.core.support.waiting import Backoff
 from awa.core.tasks.prepare import NewJob
+from awa.core.tasks.scopes import STEP_SCOPES
 from awa.core.tasks.task import is_async
 from awa.core.telemetry import tracing
 from awa.workflows.calls.defaults import with_defaults
@@ -97,6 +98,7 @@ class Step[T](Call[T]):
         "_options",
         "_position",
         "_retry_at_s",
+        "_runs_here",
         "_value",
         "args",
         "followers",
@@ -138,6 +140,7 @@ class Step[T](Call[T]):
         self._value: Any = _UNREAD
         self._failures = 0
         self._has_run = False
+        self._runs_here = False  # in the workflow's own task, so no other step runs beside it
         self.waits = options._waits
         self._retry_at_s: float | None = None
 
@@ -246,6 +249,7 @@ class Step[T](Call[T]):
     async def _run_here(self, replay: Replay, host: Host) -> None:
         try:
             await replay.record(host)
+            self._runs_here = True
             await self.run(replay, host)
         except asyncio.CancelledError as error:  # only a parked branch shows its timeouts
             replay.branches.cancellation = error
@@ -320,6 +324,7 @@ class Step[T](Call[T]):
         if self.key in replay.journal.entries:
             return self.key
         self._retry_at_s = None  # the pause is over
+        self._runs_here = False
         if self.waiters:
             self.note_parked(replay)
         return None
@@ -395,11 +400,14 @@ class Step[T](Call[T]):
             self._arguments = Snapshot((self.args, self.kwargs), is_as_called=is_as_called)
         if not self._is_plain and self._objects is None:
             self._objects = watch(replay, self, self._arguments)
+        is_alone = self._runs_here and self.waits
         if self.is_async:
             work = self._coroutine(replay, transaction)
+            if (scopes := STEP_SCOPES.get()) is not None:
+                work = scopes.run(work, is_alone=is_alone)
         else:
             call = partial(self.function, *transaction, *self.args, **self.kwargs)
-            work = awaited(host.call_in_thread(call, replay.admit_step))
+            work = awaited(host.call_in_thread(call, replay.admit_step, is_alone=is_alone))
         timeout_s = self._options._timeout_s
         try:
             result = await (work if timeout_s is None else within(timeout_s, work))

@@ -42,7 +42,7 @@ class Host(Protocol):
     ) -> Awaitable[object]: ...
 
     async def call_in_thread(
-        self, function: Callable[[], Any], admit: Callable[[], None]
+        self, function: Callable[[], Any], admit: Callable[[], None], *, is_alone: bool
     ) -> Any: ...
 
 

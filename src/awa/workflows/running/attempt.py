@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
 from datetime import UTC, datetime
+from functools import partial
 from time import monotonic
 from typing import Any, Final
 
@@ -21,7 +22,7 @@ from awa.core.outcome import (
     terminal_error_in,
 )
 from awa.core.tasks.prepare import WORKFLOW_KEY, NewJob
-from awa.core.tasks.scopes import prepare_thread
+from awa.core.tasks.scopes import STEP_SCOPES, prepare_thread
 from awa.core.telemetry import tracing
 from awa.core.units.formatting import quantity
 from awa.workflows.calls.children import NOT_DETERMINISTIC
@@ -314,13 +315,17 @@ class _Attempt:
         self._latest_signal = await work
         self._note_recorded(owner, [entry])
 
-    async def call_in_thread(self, function: Callable[[], Any], admit: Callable[[], None]) -> Any:
+    async def call_in_thread(
+        self, function: Callable[[], Any], admit: Callable[[], None], *, is_alone: bool
+    ) -> Any:
         """Call a synchronous step in a thread, with the same wrappers as a synchronous handler."""
 
         def call() -> Any:
             admit()  # it may have waited for a free thread
             prepare_thread()
-            return self._attempt.tasks.call_sync(lambda _: function(), self._job)
+            step = partial(self._attempt.tasks.call_sync, lambda _: function(), self._job)
+            scopes = STEP_SCOPES.get()
+            return step() if scopes is None else scopes.call(step, is_alone=is_alone)
 
         return await in_thread(call)
 

@@ -7,7 +7,6 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import awa
-from awa.apps.worker.running.event_loop import watch_threads
 from tests.fixtures.waiting import eventually
 
 
@@ -113,7 +112,6 @@ async def test_key_waits_for_the_thread_of_a_failed_async_handler(
 
     first = await set_plan_async.options(timeout=0.5 if limit == "timeout" else 600).enqueue()
     second = await jobs.task.enqueue("pro")
-    watch_threads(asyncio.get_running_loop())
     await client.start(["default"], roles={"worker"})
     assert (await client.wait_job(first)).state == "failed"
     await eventually(lambda: client._node.worker.status().key_kept_s > 0)

@@ -11,7 +11,7 @@ import pytest
 from asgiref.sync import sync_to_async
 
 import awa
-from awa.apps.worker.running.event_loop import watch_threads
+from awa.apps.worker.running.event_loop import HandlerExecutor
 from awa.apps.worker.running.thread_calls import abandoned_calls
 from awa.core.telemetry.metrics import read_metrics
 from awa.monitoring.diagnosing.diagnosis import examine
@@ -32,7 +32,7 @@ async def release(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[threading.Ev
     """The event for which the threads wait, on a loop like that of `awa worker run`."""
     monkeypatch.setattr("awa.apps.worker.health.abandoned_threads.REPORT_AFTER_S", 0.0)
     monkeypatch.setattr("awa.apps.worker.health.watchdog.PAUSE_S", 0.01)
-    watch_threads(asyncio.get_running_loop())
+    asyncio.get_running_loop().set_default_executor(HandlerExecutor())
     event = threading.Event()
     yield event
     event.set()
@@ -159,13 +159,14 @@ async def test_lost_slot_is_logged_with_the_line_of_the_thread_that_its_cleanup_
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     monkeypatch.setattr("awa.apps.worker.attempts.attempt.UNWIND_S", 0.0)
-    run_in_pool = partial(asyncio.get_running_loop().run_in_executor, ThreadPoolExecutor(1))
+    pool = ThreadPoolExecutor(1)
 
     def silent_service() -> None:
         release.wait(600)
 
     @client.task(max_attempts=1)
     async def fetch() -> None:
+        run_in_pool = partial(asyncio.get_running_loop().run_in_executor, pool)
         try:
             await run_in_pool(silent_service)
         finally:

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 import awa
-from awa.apps.worker.running.event_loop import run_worker_loop, watch_threads
+from awa.apps.worker.running.event_loop import HandlerExecutor, run_worker_loop
 from awa.core.support.cleanups import CLEANUPS
 from awa.workflows.calls.threads import in_thread
 from tests.fixtures.documents import collector_off, fail_in_cycle, fail_with_cleanup
@@ -82,7 +82,7 @@ async def test_variables_of_synchronous_code_are_freed_in_a_thread(client, clean
     elif place == "middleware":
         client.middleware(swallow)
     elif place == "to_thread":
-        watch_threads(asyncio.get_running_loop())
+        asyncio.get_running_loop().set_default_executor(HandlerExecutor())
     if place.endswith("step"):
         task = client.workflow(flow)
     else:
@@ -119,7 +119,7 @@ async def test_abandoned_step_that_fails_later_is_freed_in_a_thread(client, clea
 
     client.on("completed")(lambda _: is_abandoned.set())
     if loop == "worker's":
-        watch_threads(asyncio.get_running_loop())
+        asyncio.get_running_loop().set_default_executor(HandlerExecutor())
     assert not await is_freed_on_loop(client, flow, cleanups)
 
 

@@ -5,6 +5,7 @@ import threading
 import pytest
 from flask import Flask, g
 
+import awa
 from awa.testing import eager
 
 
@@ -85,3 +86,33 @@ async def test_eager_job_uses_the_context_of_its_test(client, app):
     with app.app_context(), eager(client):
         await task.enqueue()
         assert g.jobs == 1
+
+
+@pytest.mark.parametrize("step", [in_thread, on_loop])
+async def test_steps_share_a_context_only_if_they_run_one_after_the_other(client, app, step):
+    @client.workflow(max_attempts=1)
+    async def flow() -> list[int]:
+        in_turn = [await awa.step(step), await awa.step(step)]
+        return [*in_turn, *await awa.gather(awa.step(step), awa.step(step))]
+
+    with app.app_context():
+        await client.start(["default"], roles=["worker"])
+        assert await client.result(await flow.enqueue(), 60) == [1, 2, 3, 3]
+
+
+async def test_concurrent_steps_see_the_values_of_their_job_and_leave_them_open(client, app):
+    closed = []
+    app.teardown_appcontext(lambda _: closed.append(g.pop("tenant", None)))
+    client.middleware(of_tenant)
+
+    def tenant() -> str:
+        return g.tenant
+
+    @client.workflow(max_attempts=1)
+    async def flow() -> list[str]:
+        return list(await awa.gather(awa.step(tenant), awa.step(tenant)))
+
+    with app.app_context():
+        await client.start(["default"], roles=["worker"])
+        assert await client.result(await flow.enqueue(), 60) == ["acme", "acme"]
+        assert closed == [None, None, "acme"]

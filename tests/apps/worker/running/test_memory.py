@@ -11,7 +11,7 @@ import psycopg
 import pytest
 
 import awa
-from awa.apps.worker.running.event_loop import watch_threads
+from awa.apps.worker.running.event_loop import HandlerExecutor
 from awa.core.interpreter import cycles
 from tests.fixtures.documents import Document, collector_off, fail_in_cycle, fail_or_count
 from tests.fixtures.waiting import eventually
@@ -31,7 +31,7 @@ def without_cycle_search(monkeypatch: pytest.MonkeyPatch) -> None:
 
 async def run_and_expect_freed(client: awa.AsyncClient, task: Any, *args: object) -> None:
     """Run the first attempts of two jobs, and wait until their documents are gone."""
-    watch_threads(asyncio.get_running_loop())
+    asyncio.get_running_loop().set_default_executor(HandlerExecutor())
     jobs = [await task.enqueue(*args) for _ in range(2)]
     await client.start([("default", 2)], roles=["worker"])
 
@@ -364,6 +364,7 @@ async def test_long_workflow_frees_each_failed_step_as_it_goes(client: awa.Async
                 await awa.step.options(max_attempts=1)(fail_or_count, "fail")
         return await awa.step(fail_or_count, "count")
 
-    watch_threads(asyncio.get_running_loop())  # asyncio's threads keep an error a moment longer
+    # asyncio's threads keep an error a moment longer.
+    asyncio.get_running_loop().set_default_executor(HandlerExecutor())
     await client.start([("default", 1)], roles=["worker"])
     assert await client.result(await flow.enqueue()) <= 1

@@ -10,7 +10,6 @@ import pytest
 
 import awa
 from awa import testing
-from awa.apps.worker.running.event_loop import watch_threads
 from awa.core.options import TIMEOUT_KEY
 from tests.fixtures.process_tasks import act
 from tests.fixtures.waiting import eventually
@@ -135,7 +134,6 @@ async def test_key_waits_for_the_handler(client, world, may_end, waits_in, order
     handler = {"thread": thread, "to_thread": to_thread}[waits_in]
     task = client.task(handler, concurrency_key="account", max_attempts=1, **order)
     first, second = await task.options(timeout=0.2).enqueue("trial"), await task.enqueue("pro")
-    watch_threads(asyncio.get_running_loop())
     await client.start(["default"], roles=["worker"])
     assert (await last_error(client, first))["kind"] == "TimeoutError"
     await world.admit()
@@ -189,7 +187,6 @@ async def test_middleware_decides_about_a_sequential_job_whose_thread_goes_on(cl
     async def charge() -> None:
         await asyncio.to_thread(may_end.wait, 120)
 
-    watch_threads(asyncio.get_running_loop())
     await client.start(["default"])
     ended = await client.wait_job(await charge.enqueue(), timeout=60)
     assert (ended.state, [error["kind"] for error in ended.errors]) == ("failed", ["TerminalError"])

@@ -30,7 +30,13 @@ from awa.apps.worker.processes.replies import Reply, pack_error, unpack
 from awa.apps.worker.running.flask_contexts import own_flask_context
 from awa.apps.worker.running.lifespans import in_this_thread
 from awa.apps.worker.running.sqlalchemy_cursors import ENGINE_MODULE, watch_engines
-from awa.apps.worker.running.sqlalchemy_sessions import ORM_MODULE, ThreadSessions, watch_sessions
+from awa.apps.worker.running.sqlalchemy_sessions import (
+    ORM_MODULE,
+    SessionScope,
+    ThreadSessions,
+    watch_sessions,
+)
+from awa.apps.worker.running.thread_calls import watch_threads
 from awa.apps.worker.support.exceptions import is_port_taken
 from awa.apps.worker.support.frameworks import prepare_frameworks
 from awa.core import json
@@ -184,6 +190,7 @@ def _run(
         watch_sessions()
     with application_code(), ExitStack() as stack:
         if job.kind != "celery":  # its tasks share the state of their process, as in Celery
+            stack.enter_context(SessionScope())
             stack.enter_context(ThreadSessions())
             stack.enter_context(own_flask_context())
         for context in contexts:
@@ -203,7 +210,9 @@ def _encoded(value: object, signature: Signature | None, job: Job[Any]) -> objec
 
 
 async def _awaited(value: Awaitable[object]) -> object:
-    return await value
+    watch_threads(asyncio.get_running_loop())
+    async with SessionScope(is_part=True, may_continue=True):
+        return await value
 
 
 class _Link(Parent):
@@ -216,6 +225,7 @@ class _Link(Parent):
         self.cancelled = self.stopping = False
         self._progress: dict[str, Any] | None = None  # not sent yet
         self._reported_s = 0.0
+        self._keeper_pid = os.getppid()
         self.listen(self._received)
 
     def running_secrets(self) -> list[JobSecrets]:
@@ -272,8 +282,9 @@ class _Link(Parent):
             case "stack", question:
                 self.send("reply", question, stack_of_thread(threading.main_thread().ident or 0))
             case None:
-                if self.job is not None:
-                    os.killpg(0, signal.SIGKILL)
+                if self.job is not None:  # a living keeper ends the job's programs
+                    has_keeper = os.getppid() == self._keeper_pid
+                    os.kill(os.getpid() if has_keeper else 0, signal.SIGKILL)
                 self.work.put(None)
 
 

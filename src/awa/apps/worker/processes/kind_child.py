@@ -30,6 +30,7 @@ from awa.apps.worker.running.event_loop import run_worker_loop
 from awa.apps.worker.running.executors import OnLoop, call_handler
 from awa.apps.worker.running.job import RunningJob
 from awa.apps.worker.running.lifespans import Lifespans
+from awa.apps.worker.running.thread_calls import watch_threads
 from awa.apps.worker.running.workflows import journals_in
 from awa.apps.worker.support.frameworks import prepare_frameworks
 from awa.apps.worker.support.threads import Threads, from_thread
@@ -90,6 +91,7 @@ class _Server:
     async def serve(self, question: int) -> None:
         """Answer the request to load, and run jobs until the worker disconnects."""
         self._threads = Threads()
+        watch_threads(asyncio.get_running_loop())
         self.pools = await self.application.open_pools()
         messages: asyncio.Queue[Any] = asyncio.Queue()
         async with Lifespans(self.application.tasks):

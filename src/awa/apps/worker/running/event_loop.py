@@ -5,15 +5,9 @@ import operator
 from collections.abc import Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from threading import get_ident
 from typing import Any, Final
 
-from awa.apps.worker.running.job import RunningJob
-from awa.apps.worker.running.sqlalchemy_sessions import ThreadSessions
-from awa.apps.worker.running.thread_calls import ThreadCall
 from awa.apps.worker.support.threads import Threads
-from awa.apps.worker.support.workflow_parts import watched
-from awa.core.job import CURRENT_JOB
 from awa.core.support.cleanups import CLEANUPS
 
 AWAITED_CALLS_MAX: Final = 100
@@ -59,29 +53,8 @@ async def _cancel_other_tasks() -> set[asyncio.Task[Any]]:
 
 
 async def _with_executor[T](main: Coroutine[Any, Any, T]) -> T:
-    watch_threads(asyncio.get_running_loop())
+    asyncio.get_running_loop().set_default_executor(HandlerExecutor())
     return await main
-
-
-def watch_threads(loop: Any) -> None:
-    """Give a loop its executor. Steps and the watchdog also learn of the calls in other pools of
-    threads, such as the pool of Django's `sync_to_async`.
-    """
-    loop.set_default_executor(HandlerExecutor())
-    run_unwatched = loop.run_in_executor
-
-    def run_in_executor(executor: object, func: Callable[..., Any], *args: Any) -> Any:
-        if type(executor) is not ThreadPoolExecutor:  # another class may have to pickle the call
-            return run_unwatched(executor, func, *args)
-        function = watched(partial(func, *args))
-        if not isinstance(job := CURRENT_JOB.get(None), RunningJob):
-            return run_unwatched(executor, function)
-        call = ThreadCall(job._attempt, function, executor)
-        future = run_unwatched(executor, call.run)
-        future.add_done_callback(call.abandon_if_cancelled)
-        return future
-
-    loop.run_in_executor = run_in_executor
 
 
 class HandlerExecutor(ThreadPoolExecutor):
@@ -102,25 +75,4 @@ class HandlerExecutor(ThreadPoolExecutor):
 
     async def _run[T](self, function: Callable[[], T]) -> Any:
         async with self._awaited:
-            if not isinstance(job := CURRENT_JOB.get(None), RunningJob):
-                return await self._handler_threads.run(operator.call, watched(function))
-            call = ThreadCall(job._attempt, watched(function))
-            try:
-                return await self._handler_threads.run(_call_for_attempt, call)
-            except asyncio.CancelledError:
-                call.abandon()
-                raise
-
-
-def _call_for_attempt(call: ThreadCall) -> Any:
-    attempt = call.attempt
-    calls = attempt.ledger.thread_calls
-    calls[get_ident()] = attempt
-    try:
-        with ThreadSessions(may_continue=True):
-            return call.run()
-    except BaseException:
-        attempt.note_sync_code()
-        raise
-    finally:
-        del calls[get_ident()]
+            return await self._handler_threads.run(operator.call, function)

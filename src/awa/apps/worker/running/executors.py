@@ -23,8 +23,8 @@ from awa.apps.worker.running.flask_contexts import FLASK_MODULE, own_flask_conte
 from awa.apps.worker.running.sqlalchemy_cursors import ENGINE_MODULE, watch_engines
 from awa.apps.worker.running.sqlalchemy_sessions import (
     ORM_MODULE,
+    SessionScope,
     ThreadSessions,
-    end_sessions_of,
     watch_sessions,
 )
 from awa.apps.worker.running.timeouts import TimeLimit, with_timeout
@@ -32,7 +32,14 @@ from awa.apps.worker.support.frameworks import prepare_frameworks
 from awa.apps.worker.support.threads import Threads
 from awa.core.job import Job
 from awa.core.options import TIMEOUT_KEY
-from awa.core.tasks.scopes import application_code, framework_scopes, prepare_thread
+from awa.core.tasks.batching import RUNS_ALONE
+from awa.core.tasks.scopes import (
+    STEP_SCOPES,
+    VariableScope,
+    application_code,
+    framework_scopes,
+    prepare_thread,
+)
 from awa.core.tasks.task import Handler, Middleware, Task
 
 
@@ -59,7 +66,7 @@ def call_handler(
         watch_sessions()
     prepare_frameworks()
     if _has_frameworks() or (attempt.tasks.middleware and isinstance(executor, InThread)):
-        return _call_in_scopes(attempt, task, executor, job, on_loop.runner)
+        return _call_in_scopes(attempt, task, executor, job)
     if attempt.tasks.middleware or attempt.why is not None:
         return _call_next(attempt, task, executor, attempt.tasks.middleware, job)
     return executor.run(attempt, task, job)
@@ -70,18 +77,43 @@ def _has_frameworks() -> bool:
 
 
 async def _call_in_scopes(
-    attempt: Attempt, task: Task[Any], executor: Executor, job: Job[Any], runner: asyncio.Task[Any]
+    attempt: Attempt, task: Task[Any], executor: Executor, job: Job[Any]
 ) -> object:
     middleware = attempt.tasks.middleware
     # A context is best pushed and popped where its connections are used.
     begins_here = middleware or type(executor) is OnLoop
-    try:
-        with application_code(), own_flask_context() if begins_here else nullcontext():
-            return await _call_next(attempt, task, executor, middleware, job)
-    finally:
-        if isinstance(executor, InThread):
-            executor.free_error(attempt)
-        await end_sessions_of(runner, attempt)
+    is_test = RUNS_ALONE.get()  # in awa.testing, the session may be the test's
+    steps = _StepScopes(bool(middleware)) if task.is_workflow and not is_test else None
+    async with SessionScope() if ORM_MODULE in sys.modules and not is_test else nullcontext():
+        try:
+            with (
+                application_code(),
+                own_flask_context() if begins_here else nullcontext(),
+                VariableScope(STEP_SCOPES, steps) if task.is_workflow else nullcontext(),
+            ):
+                return await _call_next(attempt, task, executor, middleware, job)
+        finally:
+            if isinstance(executor, InThread):
+                executor.free_error(attempt)
+
+
+class _StepScopes:
+    """Ends the sessions of each step, and gives concurrent steps their own contexts of Flask."""
+
+    def __init__(self, has_middleware: bool) -> None:
+        self._has_middleware = has_middleware
+
+    def call(self, function: Callable[[], object], *, is_alone: bool) -> object:
+        with self._sessions(), nullcontext() if is_alone else own_flask_context(inherits_g=True):
+            return function()
+
+    async def run(self, work: Awaitable[object], *, is_alone: bool) -> object:
+        async with self._sessions():
+            with nullcontext() if is_alone else own_flask_context(inherits_g=True):
+                return await work
+
+    def _sessions(self) -> SessionScope:
+        return SessionScope(is_part=True, may_continue=self._has_middleware)
 
 
 def _call_next(
@@ -178,7 +210,6 @@ class InThread(Executor):
             prepare_thread()
         if not (tasks.sync_middleware or _has_frameworks()):
             return handler(job)
-        # Only this thread can end what the handler leaves open in it.
         with (
             ThreadSessions(may_continue=bool(tasks.middleware)),
             nullcontext() if tasks.middleware else own_flask_context(),

@@ -1,134 +1,287 @@
-"""Roll back the sessions of SQLAlchemy that a job leaves open.
+"""Roll back the transactions of SQLAlchemy that a job or a step leaves open, when it has ended.
 
-A `scoped_session` belongs to a thread, so the next job in that thread would commit what a failed
-job has written. Sessions aren't thread-safe, so each is rolled back in the thread or asyncio task
-that has begun its transaction.
+Listeners on all sessions record who uses each transaction, and where. A session may move between
+threads, but must not be used by two at once. So if an asyncio task or a call in a thread outlives
+its job, the transaction that it has used last ends only after it.
 """
 
 import asyncio
-import sys
 import threading
-from collections.abc import Callable
-from functools import cache
-from typing import Any, Final, NamedTuple
+from contextvars import ContextVar
+from functools import cache, partial
+from typing import Any, Final
 from weakref import WeakKeyDictionary, ref
 
-from awa.apps.worker.attempts.attempt import Attempt
-from awa.apps.worker.running.job import RunningJob
-from awa.core.job import CURRENT_JOB
-from awa.core.logs import Log
-from awa.core.support.waiting import running_loop
-from awa.core.tasks.batching import RUNS_ALONE
+from awa.apps.worker.running.sqlalchemy_rows import take_back_changed_rows
+from awa.apps.worker.running.sqlalchemy_transactions import (
+    APPLICATION,
+    OPEN,
+    OWN_SESSION_HINT,
+    OpenTransaction,
+    User,
+)
+from awa.core.errors import Conflict
+from awa.core.support.waiting import in_daemon_thread, running_loop
+from awa.core.tasks.scopes import VariableScope
 
 ORM_MODULE: Final = "sqlalchemy.orm"
-_ASYNC_MODULE: Final = "sqlalchemy.ext.asyncio"
-_FAILED: Final = "a session that a job has left open could not be rolled back: %s"
 
-log = Log("awa.worker")
+_USER: Final[ContextVar[SessionScope | None]] = ContextVar("awa_session_user", default=None)
+_sessions_by_connection: Final[WeakKeyDictionary[Any, ref[Any]]] = WeakKeyDictionary()
+_releasing: Final[set[asyncio.Task[None]]] = set()
 
 
-class _Owner(NamedTuple):
-    """The job that has begun a transaction. It has no attempt in a process of the pool."""
+class _Thread(threading.local):
+    call: ThreadSessions | None = None
 
-    attempt: Attempt | None
-    task: ref[asyncio.Task[Any]] | None
-    call: ThreadSessions | None
+
+_thread: Final = _Thread()
+
+
+class SessionScope(User):
+    """Ends the transactions of a job or a step after a `with` or an `async with` block.
+
+    A step `is_part` of the current job. With `may_continue`, a step that succeeds leaves them to
+    that job, whose middleware may commit.
+    """
+
+    def __init__(self, *, is_part: bool = False, may_continue: bool = False) -> None:
+        super().__init__(_USER.get() if is_part else None)
+        self.task: asyncio.Task[Any] | None = None
+        self._may_continue = may_continue
+
+    def __enter__(self) -> None:
+        self._variable = VariableScope(_USER, self)
+        self._variable.__enter__()
+
+    def __exit__(self, raised: type[BaseException] | None, *_: object) -> None:
+        for transaction in self._end(raised):
+            if not (transaction.is_used_in_another_thread and transaction.owner is self):
+                _release_here(transaction, self)
+
+    async def __aenter__(self) -> None:
+        self.task = asyncio.current_task()
+        self.__enter__()
+
+    async def __aexit__(self, raised: type[BaseException] | None, *_: object) -> None:
+        left = self._end(raised)
+        own_task, self.task = self.task, None
+        if not left or raised is GeneratorExit:  # the garbage collector can't wait
+            return
+        waits = []
+        for transaction in left:
+            task = transaction.task if transaction.owner is self else None
+            if task is not None and task is not own_task and not task.done():
+                task.add_done_callback(partial(self._release_soon, transaction))
+            elif (wait := self._release_soon(transaction)) is not None:
+                waits.append(wait)
+        if waits:
+            await asyncio.wait(waits)  # a cancellation ends only this wait
+
+    def _end(self, raised: type[BaseException] | None) -> list[OpenTransaction]:
+        """Mark it as ended, and return the transactions to release."""
+        self._variable.__exit__()
+        del self._variable
+        self.is_running = False
+        if raised is None:
+            for transaction in filter(self._job_may_commit, self.transactions.copy()):
+                transaction.leave_to_job(self)
+        return list(self.transactions)
+
+    def _job_may_commit(self, transaction: OpenTransaction) -> bool:
+        if not (isinstance(job := self.job, SessionScope) and job.is_running):
+            return False
+        if job.task is None and transaction.async_session is not None:
+            return False  # the job goes on without an event loop
+        return self._may_continue or job in transaction.users
+
+    def _release_soon(self, transaction: OpenTransaction, *_: object) -> asyncio.Task[None] | None:
+        """Release a transaction from the event loop. Returns the task that does so, if any."""
+        if transaction.is_used_in_another_thread and transaction.owner is self:
+            return None  # the call releases it
+        if (session := transaction.async_session) is not None:
+            work = session.run_sync(lambda _: transaction.release(self))
+        elif transaction.thread_id != threading.get_ident():
+            work = in_daemon_thread(transaction.release, self)
+        else:
+            transaction.release(self)
+            return None
+        task: asyncio.Task[None] = asyncio.create_task(work)
+        _releasing.add(task)
+        task.add_done_callback(_releasing.discard)
+        return task
+
+
+class ThreadSessions:
+    """A call of a job in a thread, as a `with` block there. Create it where the call is made.
+
+    With `may_continue`, the job's async code may still commit after the call has returned. A call
+    that raises ends only the transactions that it has begun, because the job may catch the error.
+    """
+
+    def __init__(self, *, may_continue: bool = False) -> None:
+        self.user = user = _USER.get()
+        self.is_running = True
+        self.transactions: set[OpenTransaction] = set()
+        self._may_continue = may_continue
+        task = asyncio.current_task() if user is not None and running_loop() else None
+        # The calling task, unless it ends with the job.
+        self.task = None if user is None or task is user.task else task
 
     @property
-    def has_ended(self) -> bool:
-        return self.attempt is None or self.attempt.executor is None
+    def may_have_caller(self) -> bool:
+        """True if the calling task may go on after its job has ended."""
+        return self.task is not None and not self.task.done()
+
+    def __enter__(self) -> None:
+        _thread.call = self
+
+    def __exit__(self, raised: type[BaseException] | None, *_: object) -> None:
+        self.is_running = False
+        for transaction in self.transactions:
+            owner = transaction.owner
+            is_left = not (owner.is_running or self.may_have_caller)
+            has_failed = raised is not None and transaction.first_call is self
+            if transaction.call is self and (is_left or has_failed or not self._may_continue):
+                _release_here(transaction, owner)
+        self.transactions.clear()
+        _thread.call = None
 
 
-class _Begun(threading.local):
-    """The transactions that jobs have begun in this thread."""
-
-    def __init__(self) -> None:
-        self.owners: WeakKeyDictionary[Any, _Owner] = WeakKeyDictionary()
-        self.latest_call: ThreadSessions | None = None
-
-
-_begun: Final = _Begun()
+def _release_here(transaction: OpenTransaction, user: User) -> None:
+    if transaction.async_session is None:
+        transaction.release(user)
+    else:  # the code has run an event loop of its own, which has ended
+        transaction.forget()
 
 
 @cache
 def watch_sessions() -> None:
     """Listen to all sessions of this process. Call it once the application has imported them."""
-    from sqlalchemy import event, orm
+    from sqlalchemy import engine, event, orm
 
-    event.listen(orm.Session, "after_transaction_create", _record_owner)
-
-
-class ThreadSessions:
-    """Ends the transactions of this thread around a call of a job.
-
-    With `may_continue`, the job's async code may still commit after the call has returned. Its
-    transactions then stay open until the thread's first call after the end of the job. A call that
-    raises ends only the transactions that it has begun, because the job may catch the error.
-    """
-
-    def __init__(self, *, may_continue: bool = False) -> None:
-        self._may_continue = may_continue
-
-    def __enter__(self) -> None:
-        _begun.latest_call = self
-        _roll_back(lambda owner: owner.has_ended)
-
-    def __exit__(self, raised: type[BaseException] | None, *_: object) -> None:
-        is_over = raised is not None or not self._may_continue
-        _roll_back(lambda owner: owner.has_ended or (is_over and owner.call is self))
+    event.listen(orm.Session, "after_transaction_create", _on_create)
+    event.listen(orm.Session, "after_transaction_end", _on_end)
+    event.listen(orm.Session, "after_begin", _on_connect)
+    event.listen(orm.Session, "do_orm_execute", _on_execute)
+    event.listen(orm.Session, "before_attach", _on_attach)
+    event.listen(orm.Session, "before_flush", _on_flush)
+    event.listen(orm.Session, "after_flush", _on_flushed)
+    event.listen(orm.Session, "before_commit", _on_commit)
+    event.listen(orm.Session, "after_rollback", take_back_changed_rows)
+    event.listen(engine.Engine, "before_cursor_execute", _on_statement, named=True)
 
 
-async def end_sessions_of(runner: asyncio.Task[Any], attempt: Attempt) -> None:
-    """Roll back what a job has left open in the asyncio task that has run it."""
-    if not _begun.owners:
+def _current_user() -> User:
+    """Return who runs this code. Threads that a job manages itself count as the application."""
+    call = _thread.call
+    if call is None and not running_loop():
+        return APPLICATION
+    return _USER.get() or (call and call.user) or APPLICATION
+
+
+def _may_join(user: User) -> bool:
+    """Return whether the worker will release a transaction that this user begins to use now."""
+    if user.is_running:
+        return user is not APPLICATION
+    return _thread.call is not None and not _thread.call.may_have_caller
+
+
+def _use(session: Any, *, writes: bool = False, may_wait: bool = False) -> None:
+    """Record that the current code uses a session. Raises Conflict if it must not."""
+    user = _current_user()
+    if (transaction := OPEN.get(session)) is None:
+        if not (_may_join(user) and session.in_transaction()):
+            return
+        transaction = OpenTransaction(session, APPLICATION)
+        transaction.track()
+    if user not in transaction.users and not _may_join(user):
+        user = APPLICATION
+    if user is APPLICATION and transaction.thread_id != threading.get_ident():
+        return  # the job has passed its session to a thread of its own
+    with transaction.changed:
+        if transaction.is_busy or not transaction.is_open:
+            return
+        if len(transaction.users) > 1 or transaction.owner is not user:
+            transaction.admit(user, may_wait=may_wait and not running_loop())
+        if transaction.is_open:
+            transaction.may_have_written |= writes
+            _note_place(transaction, user)
+
+
+def _note_place(transaction: OpenTransaction, user: User) -> None:
+    call = _thread.call
+    is_new_owner = transaction.owner is user and transaction.is_unplaced
+    transaction.is_unplaced = False
+    transaction.thread_id = threading.get_ident()
+    transaction.call = call
+    if call is None:
+        transaction.task = asyncio.current_task() if running_loop() else None
         return
-
-    def is_of_runner(owner: _Owner) -> bool:
-        return owner.task is not None and owner.task() is runner
-
-    for session in _open_sessions(is_of_runner):
-        if (proxy := _async_proxy(session)) is not None:
-            try:
-                await proxy.rollback()
-            except Exception as problem:
-                log.warning(_FAILED, problem)
-    # All async handlers share the `scoped_session` of this thread, so another one may be using it.
-    if _open_sessions(is_of_runner) and not _has_neighbours(attempt):
-        _roll_back(is_of_runner)
+    transaction.task = call.task
+    call.transactions.add(transaction)
+    if is_new_owner:
+        transaction.first_call = call
 
 
-def _has_neighbours(attempt: Attempt) -> bool:
-    return any(other.runner is not None for other in attempt.ledger if other is not attempt)
+def _on_create(session: Any, created: Any) -> None:
+    if created.parent is not None:
+        _use(session)
+    elif _may_join(user := _current_user()):
+        transaction = OpenTransaction(session, user)
+        transaction.track()
+        _note_place(transaction, user)
 
 
-def _record_owner(_session: object, transaction: Any) -> None:
-    job = CURRENT_JOB.get(None)
-    # In awa.testing, the session may be the test's.
-    if job is not None and transaction.parent is None and not RUNS_ALONE.get():
-        task = asyncio.current_task() if running_loop() else None
-        attempt = job._attempt if isinstance(job, RunningJob) else None
-        owner = _Owner(attempt, ref(task) if task else None, _begun.latest_call)
-        _begun.owners[transaction] = owner
+def _on_end(session: Any, ended: Any) -> None:
+    if ended.parent is None and (transaction := OPEN.get(session)) is not None:
+        is_shared = transaction.thread_id == threading.get_ident() and not transaction.is_busy
+        is_foreign = is_shared and not _current_user().works_with(transaction.owner)
+        if is_foreign and transaction.may_have_written:
+            transaction.owner.has_lost_work = True
+        transaction.forget()
 
 
-def _open_sessions(is_left: Callable[[_Owner], bool]) -> list[Any]:
-    return [
-        transaction.session
-        for transaction, owner in list(_begun.owners.items())
-        if is_left(owner) and transaction.session.get_transaction() is transaction
-    ]
+def _on_connect(session: Any, _transaction: object, conn: Any) -> None:
+    if session in OPEN:
+        _sessions_by_connection[conn] = ref(session)
 
 
-def _roll_back(is_left: Callable[[_Owner], bool]) -> None:
-    for session in _open_sessions(is_left) if _begun.owners else ():
-        if _async_proxy(session) is None:
-            try:
-                session.rollback()
-            except Exception as problem:
-                log.warning(_FAILED, problem)
+def _on_execute(state: Any) -> None:
+    _use(state.session, writes=not state.is_select, may_wait=True)
 
 
-def _async_proxy(session: object) -> Any:
-    """Return the `AsyncSession` that a session works for, or None."""
-    module = sys.modules.get(_ASYNC_MODULE)
-    return None if module is None else module.async_session(session)
+def _on_statement(conn: Any, context: Any, **_: object) -> None:
+    """Notice what bypasses the session, such as a bridge's statement on `session.connection()`."""
+    if (known := _sessions_by_connection.get(conn)) is not None and (session := known()) in OPEN:
+        statement = getattr(context, "invoked_statement", None)
+        _use(session, writes=not getattr(statement, "is_select", False))
+
+
+def _on_attach(session: Any, _row: object) -> None:
+    _use(session, writes=True, may_wait=True)
+    if not session.in_transaction():  # the one that it has waited for is over
+        session.begin()
+
+
+def _on_flush(session: Any, *_: object) -> None:
+    _use(session, writes=True)
+
+
+def _on_flushed(session: Any, _context: object) -> None:
+    from sqlalchemy import inspect
+
+    if (transaction := OPEN.get(session)) is not None:
+        transaction.flushed.update(map(inspect, (*session.new, *session.dirty)))
+
+
+def _on_commit(session: Any) -> None:
+    user = _current_user()
+    if user.has_lost_work and user is not APPLICATION:
+        user.has_lost_work = False
+        raise Conflict(
+            "another job or step has rolled back a session of SQLAlchemy with this one's work",
+            hint=OWN_SESSION_HINT,
+        )
+    _use(session)
+    take_back_changed_rows(session)

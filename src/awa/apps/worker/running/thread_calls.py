@@ -2,26 +2,76 @@
 
 Cancelling such a call only ends the wait for it. The call is then *abandoned*: its thread goes on,
 perhaps forever. A call that a handler has started without awaiting it isn't abandoned.
+
+The calls run in the executor that they would run in without Awa. Calls that belong to no job aren't
+touched, because the event loop may be the application's.
 """
 
 import asyncio
 from collections.abc import Callable
-from concurrent.futures import Executor
+from concurrent.futures import Executor, ThreadPoolExecutor
+from functools import partial
 from threading import get_ident
 from time import monotonic
 from typing import Any, Final
+from weakref import WeakSet
 
 from awa.apps.worker.attempts.attempt import Attempt
+from awa.apps.worker.running.sqlalchemy_sessions import ThreadSessions
+from awa.apps.worker.support.workflow_parts import watched
+from awa.core.job import CURRENT_JOB
+from awa.core.logs import Log
 
 # A call that has gone on by itself for this long counts as hung. A younger one may only be slow.
 HUNG_AFTER_S: Final = 60.0
 
 # The running calls of this process, by thread.
 _running: Final[dict[int, ThreadCall]] = {}
+_watched_loops: Final[WeakSet[asyncio.AbstractEventLoop]] = WeakSet()
+
+log = Log("awa.worker")
+
+
+def watch_threads(loop: Any) -> None:
+    """Track the calls that jobs make through a loop's `run_in_executor`, as `to_thread` does."""
+    if loop in _watched_loops:
+        return
+    try:
+        loop.run_in_executor = partial(_run_in_executor, loop.run_in_executor)
+    except AttributeError:
+        log.warning(
+            "the threads of async handlers can't be tracked on a %s, so concurrency keys don't "
+            "wait for them; use asyncio's event loop or uvloop",
+            type(loop).__qualname__,
+        )
+    else:
+        _watched_loops.add(loop)
+
+
+def _run_in_executor(
+    run_unwatched: Callable[..., Any], executor: Any, func: Callable[..., Any], *args: Any
+) -> Any:
+    job = CURRENT_JOB.get(None)
+    # An executor of another class may have to pickle the call.
+    if job is None or not (executor is None or type(executor) is ThreadPoolExecutor):
+        return run_unwatched(executor, func, *args)
+    sessions = ThreadSessions(may_continue=True)
+    function = watched(partial(_call_within, sessions, partial(func, *args)))
+    if (attempt := getattr(job, "_attempt", None)) is None:  # in a process of the pool
+        return run_unwatched(executor, function)
+    call = ThreadCall(attempt, function, executor)
+    future = run_unwatched(executor, call.run)
+    future.add_done_callback(call.abandon_if_cancelled)
+    return future
+
+
+def _call_within(sessions: ThreadSessions, function: Callable[[], Any]) -> Any:
+    with sessions:
+        return function()
 
 
 class ThreadCall:
-    """A call of an attempt. `pool` is its executor, if that has a limited number of threads."""
+    """A call of an attempt. `pool` is its executor, unless that is the default of the loop."""
 
     __slots__ = (
         "abandoned_s",
@@ -51,9 +101,17 @@ class ThreadCall:
         self.thread_id = thread_id = get_ident()
         self.began_s = monotonic()
         _running[thread_id] = self
+        with_slot = self.attempt.ledger.thread_calls
+        if self.pool is None:
+            with_slot[thread_id] = self.attempt
         try:
             return self.function()
+        except BaseException:
+            if self.pool is None:
+                self.attempt.note_sync_code()
+            raise
         finally:
+            with_slot.pop(thread_id, None)
             del _running[thread_id]
             if self.blocks_pool:  # the pool has a free thread again
                 for call in _running.copy().values():
@@ -64,16 +122,12 @@ class ThreadCall:
         """The time since it was abandoned, or otherwise since it began."""
         return monotonic() - (self.abandoned_s or self.began_s)
 
-    def abandon(self) -> None:
-        """Record that nobody waits for the call any more."""
-        self.abandoned_s = monotonic()
-        if self.pool is not None and self.thread_id is None:
-            self._blame_pool()
-
     def abandon_if_cancelled(self, future: asyncio.Future[Any]) -> None:
         """Abandon the call if its future, which is done, was cancelled."""
         if future.cancelled():
-            self.abandon()
+            self.abandoned_s = monotonic()
+            if self.pool is not None and self.thread_id is None:
+                self._blame_pool()
 
     def _blame_pool(self) -> None:
         """Mark the calls that have kept this one from starting, if all of them are abandoned."""

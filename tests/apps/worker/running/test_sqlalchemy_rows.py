@@ -1,0 +1,156 @@
+"""The rollback after a job leaves its cached rows usable, and no stale or changed row behind."""
+
+import asyncio
+import gc
+
+import psycopg
+import pytest
+from sqlalchemy import ForeignKey, create_engine, orm, select, text
+
+import awa
+
+
+class Base(orm.DeclarativeBase): ...
+
+
+class Feature(Base):
+    __tablename__ = "features"
+    name: orm.Mapped[str] = orm.mapped_column(primary_key=True)
+    plan_id: orm.Mapped[int] = orm.mapped_column(ForeignKey("plans.id"))
+
+
+class Plan(Base):
+    __tablename__ = "plans"
+    id: orm.Mapped[int] = orm.mapped_column(primary_key=True)
+    price: orm.Mapped[int]
+    features: orm.Mapped[list[Feature]] = orm.relationship(cascade="all")
+
+
+@pytest.fixture
+def engine(database_url):
+    engine = create_engine("postgresql+psycopg://", creator=lambda: psycopg.connect(database_url))
+    Base.metadata.create_all(engine)
+    with orm.Session(engine) as session, session.begin():
+        session.add_all([Plan(id=1, price=5, features=[Feature(name="sso")]), Plan(id=2, price=9)])
+    yield engine
+    Base.metadata.drop_all(engine)
+    engine.dispose()
+
+
+@pytest.fixture
+def session(engine):
+    session = orm.scoped_session(orm.sessionmaker(engine))
+    yield session
+    session.remove()
+
+
+@pytest.fixture
+async def run(client):
+    """Call a function in a job on the event loop, and return the ended job."""
+    functions = []
+
+    @client.task(max_attempts=1)
+    async def call() -> object:
+        result = functions.pop()()
+        return await result if asyncio.iscoroutine(result) else result
+
+    async def run(function):
+        functions.append(function)
+        job = await call.enqueue()
+        return await client.wait_job(job, timeout=60)
+
+    await client.start([("default", 2)], roles=["worker"])
+    return run
+
+
+def prices(engine):
+    with engine.connect() as conn:
+        return list(conn.scalars(select(Plan.price).order_by(Plan.id)))
+
+
+@pytest.mark.parametrize("then", ["returns", "writes and fails"])
+async def test_cached_row_outlives_its_session(run, engine, then):
+    cache = []
+
+    def load() -> None:
+        session = orm.Session(engine)
+        cache.append(session.get(Plan, 1))
+        if then != "returns":
+            session.get(Plan, 2).price = 0
+            session.flush()
+            raise awa.TerminalError("declined")
+
+    await run(load)
+    gc.collect()
+    assert (await run(lambda: cache[0].price)).result == 5
+    assert (engine.pool.checkedout(), prices(engine)) == (0, [5, 9])
+
+
+async def test_cached_row_loads_its_relationships(run, session):
+    cache = []
+    await run(lambda: cache.append(session.get(Plan, 1)))
+    assert (await run(lambda: cache[0].features[0].name)).result == "sso"
+
+
+async def test_next_job_reads_current_values(run, engine, session):
+    cache = []
+    await run(lambda: cache.append(session.get(Plan, 1)))
+    with engine.begin() as conn:
+        conn.execute(text("UPDATE plans SET price = 6"))
+    assert (await run(lambda: session.get(Plan, 1).price)).result == 6
+
+
+@pytest.mark.parametrize("loads_again", [False, True])
+async def test_change_of_a_cached_row_is_committed(run, engine, session, loads_again):
+    cache = []
+
+    def change() -> None:
+        if loads_again:
+            cache.append(session.get(Plan, 1))
+        cache[0].price = 7
+        session.commit()
+
+    await run(lambda: cache.append(session.get(Plan, 1)))
+    assert (await run(change)).state == "completed"
+    assert prices(engine) == [7, 9]
+
+
+@pytest.mark.parametrize("state", ["changed", "flushed", "cached"])
+async def test_uncommitted_change_of_a_row_is_undone(run, engine, session, state):
+    cache = []
+
+    def change() -> None:
+        if not cache:
+            cache.append(session.get(Plan, 1))
+        cache[0].price = 0
+        if state == "flushed":
+            session.flush()
+
+    if state == "cached":
+        await run(lambda: cache.append(session.get(Plan, 1)))
+    await run(change)
+    assert (await run(lambda: session.commit() or cache[0].price)).result == 5
+    assert prices(engine) == [5, 9]
+
+
+@pytest.mark.parametrize("first", ["commits", "fails"])
+async def test_jobs_that_load_rows_and_wait_keep_their_changes_apart(run, engine, session, first):
+    has_loaded = {1: asyncio.Event(), 2: asyncio.Event()}
+    may_go_on = {1: has_loaded[2], 2: asyncio.Event()}
+
+    async def reprice(plan_id: int) -> None:
+        plan = session.get(Plan, plan_id)
+        has_loaded[plan_id].set()
+        await may_go_on[plan_id].wait()
+        plan.price += 1
+        if plan_id == 1 and first == "fails":
+            raise awa.TerminalError("declined")
+        session.commit()
+
+    earlier = asyncio.create_task(run(lambda: reprice(1)))
+    await has_loaded[1].wait()
+    later = asyncio.create_task(run(lambda: reprice(2)))
+    await earlier
+    may_go_on[2].set()
+    assert (await later).state == "completed"
+    assert prices(engine) == [6 if first == "commits" else 5, 10]
