@@ -43,7 +43,7 @@ from awa.apps.worker.running.thread_calls import (
     watch_threads,
 )
 from awa.apps.worker.running.timeouts import keeps_unique_key
-from awa.apps.worker.running.workflows import Journals
+from awa.apps.worker.running.workflows import Journals, cancel_unwanted_children
 from awa.apps.worker.support.connections import Connections
 from awa.apps.worker.support.frameworks import prepare_frameworks
 from awa.apps.worker.support.lifetime import Lifetime
@@ -191,6 +191,8 @@ class Worker:
             runtime_id = uuid4()
             undo.push_async_callback(self._unregister, runtime_id, UNWIND_S)  # it may be stored
             self.ledger = await self._register(runtime_id)
+            if self.queues:
+                await cancel_unwanted_children(self.pool)
             await self.suspects.containment.start()
             undo.pop_all()
         metrics.started(self.runtime_id, self.roles, self.queues)
