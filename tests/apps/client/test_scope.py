@@ -254,7 +254,7 @@ async def test_unique_on_completed_without_a_declared_scope_compares_the_whole_c
     leaf = task_of(client, "leaf", queue="leaves", unique_opts={})
     root = task_of(client, "root", on_completed=lambda job: leaf.draft(1))
     for name in ("acme", "globex", "acme"):
-        await as_tenant(name, root.enqueue, 1)
+        await as_tenant(name, root.enqueue, 1, user=None)
     await testing.drain(client, "default")
     leaves = await client.list_jobs(queue="leaves")
     assert sorted(job.context["tenant"] for job in leaves) == ["acme", "globex"]
