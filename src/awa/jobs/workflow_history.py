@@ -19,6 +19,7 @@ _STATES: Final = {
     "rejected": ("cancelled", "rejected", ""),
     "abandoned": ("cancelled", "", "started, and has since been abandoned"),
 }
+_SHARES: Final = ("completed", "open", "failed", "cancelled")
 # Other words for some types of steps, by type and state.
 _WORDS: Final = {
     ("signal", "waiting"): "began to wait for the signal",
@@ -69,7 +70,8 @@ def as_timeline(
 
 
 def _error_of(event: timeline.Event) -> str | None:
-    return ": ".join(filter(None, (event["error_kind"], event["error"]))) or None
+    kind = None if event["what"] == "cancelled" else event["error_kind"]
+    return ": ".join(filter(None, (kind, event["error"]))) or None
 
 
 def _of_steps(workflow: workflows.WorkflowDetail) -> Iterator[Entry]:
@@ -104,7 +106,7 @@ def _details(step: workflows.Step) -> Iterator[str]:
     if jobs and jobs["total"] == 1:
         yield f"job {jobs['first_id']}"
     elif jobs:
-        is_alike = jobs["total"] in (jobs["completed"], jobs["open"])
+        is_alike = jobs["total"] in (jobs[state] for state in _SHARES)
         shares = "" if is_alike else f" ({', '.join(_shares(jobs))})"
         yield f"{jobs['total']:,} children{shares}"
     if jobs and jobs["is_handled"]:
@@ -116,7 +118,7 @@ def _details(step: workflows.Step) -> Iterator[str]:
 
 
 def _shares(jobs: Mapping[str, Any]) -> Iterator[str]:
-    for state in ("completed", "open", "failed", "cancelled", "deleted"):
+    for state in (*_SHARES, "deleted"):
         if jobs[state]:
             is_estimate = not jobs["is_exact"] and state in ("failed", "cancelled")
             yield f"{'about ' if is_estimate else ''}{jobs[state]:,} {state}"
