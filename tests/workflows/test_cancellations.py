@@ -133,6 +133,16 @@ async def test_report_of_the_progress_does_not_let_a_child_return(shop, database
     assert (await shop.client.get_job(job)).progress["failed"] == 3
 
 
+@pytest.mark.parametrize("nested", [False, True])
+async def test_worker_that_starts_before_a_leader_runs_no_descendant(shop, nested):
+    job = await shop.started(shop.batch, 3, nested)
+    await shop.client.cancel(job)
+    bystander = await shop.charge.enqueue(10)
+    await shop.client.start([("work", 1)], roles={"worker"})
+    await shop.client.result(bystander, timeout=60)
+    assert shop.ran == ["charge 10"]
+
+
 @pytest.mark.parametrize("calls", ["children", "branches", "sleeps"])
 async def test_progress_of_a_cancelled_workflow_follows_its_children(shop, calls):
     async def branch(n):
@@ -166,6 +176,29 @@ async def test_cancelled_workflow_keeps_its_own_progress(shop):
     await shop.client.cancel(job)
     await shop.lead()
     assert (await shop.client.get_job(job)).progress["percent"] == 10
+
+
+@pytest.mark.parametrize("queue", [None, "urgent"])
+async def test_on_cancel_job_gets_the_published_options(shop, database_url, queue):
+    @shop.client.workflow(tags=["shop"])
+    async def deliver() -> None:
+        await awa.on_cancel(awa.Draft(Refund(7), kind="pay_back", queue=queue))
+        await awa.receive("delivered")
+
+    async with awa.AsyncClient(database_url) as payments:
+
+        @payments.task(Refund, kind="pay_back", queue="payments", priority=1, tags=["o-{order}"])
+        async def pay_back(job: awa.Job[Refund]) -> None: ...
+
+        await payments.start(["idle"], roles={"worker"})
+        job = await shop.started(deliver)
+    await shop.client.retry(job)  # a replay recognizes the completed entry
+    await drain(shop.client, "default", reraise=True)
+    await shop.client.cancel(job)
+    await shop.lead()
+    (refund,) = await shop.client.list_jobs(kind="pay_back")
+    assert (refund.queue, refund.priority) == (queue or "payments", 1)
+    assert list(refund.tags) == ["shop", "o-7"]
 
 
 @pytest.mark.server

@@ -135,12 +135,10 @@ BEGIN
     END IF;
     IF has_children AND outcomes && '{retried,snoozed,returned,waiting}' THEN
         cancelled := awa.cancel_returning_children(ended);
-        RETURN QUERY SELECT j.lane_seq, CASE WHEN j.job_id = ANY (cancelled) THEN 'cancelled'
-                                             ELSE awa.state_after(j.outcome) END
-                       FROM unnest(ended) j;
-        RETURN;
     END IF;
-    RETURN QUERY SELECT j.lane_seq, awa.state_after(j.outcome) FROM unnest(ended) j;
+    RETURN QUERY SELECT j.lane_seq, CASE WHEN j.job_id = ANY (cancelled) THEN 'cancelled'
+                                         ELSE awa.state_after(j.outcome) END
+                   FROM unnest(ended) j;
 END $$;
 
 -- Stores the jobs that wait for a retry, a time or a callback.
