@@ -179,29 +179,38 @@ DECLARE
     admitted record;
 BEGIN
     WITH locked AS MATERIALIZED (
-        SELECT child.job_id, awa.with_turn(child.job_id, child.attempt, child.metadata) AS metadata
-          FROM (SELECT waiting.job_id, waiting.attempt, waiting.metadata
-                  FROM awa.deferred_jobs waiting
-                 WHERE waiting.job_id = ANY (p_ids)
-                   AND awa.awaits_turn(waiting.parent_step, waiting.run_at)
-                 ORDER BY waiting.job_id FOR UPDATE SKIP LOCKED) child
+        SELECT child.job_id, child.queue,
+               awa.due_time(child.parent_step, child.run_at) <= now_ AS is_due,
+               child.concurrency_key IS NOT NULL OR child.metadata ? '_awa_expires' AS has_options,
+               child.metadata ? '_awa_awaits' AS has_journal
+          FROM awa.deferred_jobs child
+         WHERE child.job_id = ANY (p_ids) AND awa.awaits_turn(child.parent_step, child.run_at)
+           FOR UPDATE SKIP LOCKED
     ), placed AS (
         INSERT INTO awa.workflow_places (job_id, workflow_id, step_id)
         SELECT locked.job_id, p_window.workflow_id, p_window.step_id FROM locked
         ON CONFLICT DO NOTHING
-    ), changed AS (
-        -- Assigning the state fires the trigger report_waiting for a restored workflow.
+    )
+    SELECT count(*) AS jobs, array_agg(locked.job_id) FILTER (WHERE locked.is_due) AS due,
+           array_agg(DISTINCT locked.queue) FILTER (WHERE locked.is_due) AS queues,
+           array_agg(locked.job_id) FILTER (WHERE NOT locked.is_due OR locked.has_options)
+               AS changing,
+           array_agg(locked.job_id) FILTER (WHERE locked.has_journal) AS workflows
+      INTO admitted FROM locked;
+    -- The others get their time as they enter their lanes. Assigning the state fires the trigger
+    -- report_waiting for a restored workflow.
+    IF admitted.changing IS NOT NULL THEN
+        WITH turns AS MATERIALIZED (  -- drawn in the order of the calls
+            SELECT child.job_id,
+                   awa.with_turn(child.job_id, child.attempt, child.metadata) AS metadata
+              FROM awa.deferred_jobs child WHERE child.job_id = ANY (admitted.changing)
+             ORDER BY child.job_id
+        )
         UPDATE awa.deferred_jobs child
            SET run_at = greatest(awa.due_time(child.parent_step, child.run_at), now_),
-               metadata = locked.metadata, state = child.state
-          FROM locked WHERE child.job_id = locked.job_id AND child.job_id = ANY (p_ids)
-        RETURNING child.job_id, child.queue, child.run_at = now_ AS is_due,
-                  child.metadata ? '_awa_awaits' AS has_journal
-    )
-    SELECT count(*) AS jobs, array_agg(changed.job_id) FILTER (WHERE changed.is_due) AS due,
-           array_agg(DISTINCT changed.queue) FILTER (WHERE changed.is_due) AS queues,
-           array_agg(changed.job_id) FILTER (WHERE changed.has_journal) AS workflows
-      INTO admitted FROM changed;
+               metadata = turns.metadata, state = child.state
+          FROM turns WHERE child.job_id = turns.job_id AND child.job_id = ANY (admitted.changing);
+    END IF;
     IF admitted.due IS NOT NULL THEN
         PERFORM awa.make_ready(own_txid, admitted.due);
         PERFORM awa.announce_jobs(queue_name) FROM unnest(admitted.queues) queue_name;

@@ -123,7 +123,10 @@ BEGIN
            (lane_seq, job_id, txid, created_at, run_at, lane_id, slot, attempt, max_attempts,
             route_shard,
             kind, args, tags, metadata, errors, kept_columns)
-    SELECT nextval('awa.job_positions'), k.job_id, p_txid, k.created_at, k.run_at, k.lane_id,
+    SELECT nextval('awa.job_positions'), k.job_id, p_txid, k.created_at,
+           -- A child that gets its turn is due now. Updating its row first would cost a third more.
+           CASE WHEN awa.awaits_turn(k.parent_step, k.run_at) THEN now() ELSE k.run_at END,
+           k.lane_id,
            k.current_slot, k.attempt,
            k.max_attempts, k.route_shard, k.kind, k.args, k.tags, k.metadata, k.errors,
            k.kept_columns
@@ -131,6 +134,6 @@ BEGIN
               FROM routed g
               JOIN lanes l ON l.queue = g.queue AND l.priority = g.priority AND l.shard = g.shard
               CROSS JOIN awa.ring r
-             ORDER BY g.run_at, g.job_id OFFSET 0) k
+             ORDER BY least(g.run_at, '9000-01-01Z'), g.job_id OFFSET 0) k
       LEFT JOIN keys ON true;  -- PostgreSQL doesn't run a CTE that nothing reads
 END $$;
