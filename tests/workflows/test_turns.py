@@ -9,6 +9,8 @@ import pytest
 from awa.batch.previewing.preview import preview
 from awa.testing import drain
 from tests.batch.kit import rows, value
+from tests.fixtures.engine import World
+from tests.rules import kit as rules
 from tests.workflows.shop import later, open_shop
 from tests.workflows.windows import paid, under_way, with_batch
 
@@ -224,3 +226,19 @@ async def test_restored_workflow_that_an_operator_runs_now_gets_its_children_bac
     await drain(shop.client, "default")
     await shop.client.retry((await shop.ids("item"))[1])
     assert await shop.result(job) == paid(2)
+
+
+async def test_child_that_is_cancelled_alone_keeps_its_own_due_time(shop):
+    await shop.started(shop.batch, 3)
+    last = (await shop.ids("charge"))[-1]
+    await shop.client.cancel(last)
+    assert (await shop.client.get_job(last)).run_at <= datetime.now(UTC)
+
+
+async def test_rule_for_jobs_that_are_due_later_ignores_the_wait_for_a_turn(shop):
+    world = await World.on(shop.conn)
+    await shop.started(shop.batch, 3)
+    await shop.charge.options(run_at=later(days=60)).enqueue(9)
+    await rules.create(world, "cancel", kind="charge", run_at_gte=later(days=30).isoformat())
+    await rules.serve(world)
+    assert await shop.states("charge") == {"available": 2, "scheduled": 1, "cancelled": 1}

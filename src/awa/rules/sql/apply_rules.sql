@@ -221,7 +221,7 @@ BEGIN
                       AND entry.lane_seq BETWEEN span.first_seq AND span.last_seq
                     ORDER BY entry.lane_seq OFFSET 0) entry
             UNION ALL
-            SELECT deferred.job_id, deferred.run_at, NULL,
+            SELECT deferred.job_id, awa.due_time(deferred.parent_step, deferred.run_at), NULL,
                    coalesce(deferred.first_deferred_at, deferred.deferred_at)
               FROM awa.deferred_jobs deferred
              WHERE deferred.job_id = ANY (awa.outside_lanes(p_ids, p_lanes))

@@ -168,7 +168,8 @@ BEGIN
                   AND entry.lane_seq < upper(span) ORDER BY entry.lane_seq OFFSET 0) entry
         UNION ALL
         SELECT deferred.kind, deferred.queue, deferred.priority, deferred.attempt, deferred.job_id,
-               NULL, NULL, deferred.created_at, deferred.run_at,
+               NULL, NULL, deferred.created_at,
+               awa.due_time(deferred.parent_step, deferred.run_at),
                coalesce(deferred.tags, '{}'), deferred.errors, deferred.args, deferred.metadata,
                deferred.max_attempts, deferred.job_id, deferred.state, deferred.concurrency_key
           FROM unnest(p_deferred) given(id)

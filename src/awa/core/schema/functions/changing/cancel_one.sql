@@ -22,9 +22,9 @@ BEGIN
     INSERT INTO awa.finished_jobs
            (job_id, created_at, run_at, finalized_at, priority, attempt, max_attempts, route_shard,
             state, queue, kind, args, tags, metadata, errors, kept_columns)
-    SELECT job.job_id, job.created_at, job.run_at, now_, job.priority, job.attempt,
-           job.max_attempts, job.route_shard, 'cancelled', job.queue, job.kind, job.args, job.tags,
-           job.metadata,
+    SELECT job.job_id, job.created_at, awa.due_time(job.parent_step, job.run_at), now_,
+           job.priority, job.attempt, job.max_attempts, job.route_shard, 'cancelled', job.queue,
+           job.kind, job.args, job.tags, job.metadata,
            awa.with_operator_error(job.errors, awa.cancel_error(p_reason), job.attempt, now_),
            job.kept_columns;
     IF p_lane IS NULL THEN
