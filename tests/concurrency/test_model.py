@@ -1,15 +1,15 @@
 """Random actions against two models.
 
 `model/` predicts what the engine does while transactions overlap. `features/` combines operations,
-undos, rules, unique and debounced jobs, expiry, workflows and schedules, and checks their
-promises.
+undos, rules, unique and debounced jobs, scopes, expiry, workflows with their windows and keys, and
+schedules. It checks their promises, and that all work ends once the faults stop.
 
 Every test run uses the same examples. `make soak` uses new ones, for as long as configured.
 """
 
 import pytest
 
-from tests.concurrency.features.actions import OverruledEpisode, RetryEpisode
+from tests.concurrency.features.actions import FamilyEpisode, OverruledEpisode, RetryEpisode
 from tests.concurrency.features.schedules import ScheduledEpisode
 from tests.concurrency.features.stage import open_stage
 from tests.concurrency.model.comparison import compare
@@ -47,6 +47,7 @@ async def test_features_keep_their_promises_in_random_combinations(database_url,
         for seed in range(SINGLE_TASK_EPISODES):
             await stage.play(seed, ["debounced"])
             await stage.play(seed, ["ordered"])
+            await stage.play(seed, ["scoped"])
             await stage.play(seed, kind=RetryEpisode)
 
 
@@ -78,3 +79,12 @@ async def test_cancelled_job_starts_only_after_a_later_retry_or_undo(database_ur
     async with open_stage(database_url, conn) as stage:
         for seed in range(EPISODES):
             await stage.play(seed, kind=OverruledEpisode)
+
+
+@pytest.mark.storage
+@pytest.mark.slow
+@pytest.mark.timeout(1200)
+async def test_windows_and_keys_of_workflows_hold_among_other_features(database_url, conn) -> None:
+    async with open_stage(database_url, conn) as stage:
+        for seed in range(EPISODES):
+            await stage.play(seed, kind=FamilyEpisode)

@@ -6,6 +6,7 @@ from time import monotonic
 
 import pytest
 
+from tests.concurrency.features.actions import FamilyEpisode
 from tests.concurrency.features.schedules import ScheduledEpisode
 from tests.concurrency.features.stage import open_stage
 from tests.concurrency.model.comparison import compare
@@ -28,3 +29,4 @@ async def test_features_keep_their_promises_during_a_long_random_run(database_ur
         while monotonic() < until_s:
             await stage.play(getrandbits(32))
             await stage.play(getrandbits(32), kind=ScheduledEpisode)
+            await stage.play(getrandbits(32), kind=FamilyEpisode)

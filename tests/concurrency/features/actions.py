@@ -16,14 +16,18 @@ from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import preview_undo, undo
 from awa.core.engine.concurrency_keys import admit_waiting
 from awa.core.engine.working.claim import claim
+from awa.monitoring.diagnosing.diagnosis import examine
 from awa.rules.defining.actions import ACTIONS
 from awa.testing.running import attempted
+from awa.workflows.deadlocks import break_deadlocks
 from awa.workflows.maintenance_tasks import do_chores
 from awa.workflows.service import advance_unread
 from tests.batch.kit import LATER, rows, run_to_end
-from tests.concurrency.features import debouncing, promises
+from tests.concurrency.features import debouncing, families, promises
 from tests.concurrency.features.scene import (
+    CALLER,
     ENDED,
+    FLOWS,
     PASSED,
     QUEUES,
     RENAMED,
@@ -69,12 +73,18 @@ IN_FORCE = """
       FROM awa.active_rules r, unnest(ARRAY['a', r.filter ->> 'kind', NULL]) v
      WHERE r.action IN ('fair', 'breaker')
 """
-# Workflows that wait for children are left to the leader, so that a missed wake-up shows.
+# Waiting workflows and their windows are left to the leader, so that a missed wake-up shows.
 BECOME_DUE = """
     SELECT awa.make_ready(pg_current_xact_id(), ARRAY(
         SELECT job_id FROM awa.deferred_jobs WHERE state IN ('scheduled', 'retryable')
-           AND jsonb_typeof(metadata -> '_awa_awaits') IS DISTINCT FROM 'object'))
+           AND jsonb_typeof(metadata -> '_awa_awaits') IS DISTINCT FROM 'object'
+           AND NOT awa.awaits_turn(parent_step, run_at)))
 """
+MINUTES_PASS = """
+    UPDATE awa.deferred_jobs SET deferred_at = deferred_at - interval '2 min';
+    UPDATE awa.workflow_chores SET added_at = added_at - interval '2 min'
+"""
+HURRY_CHORES = "UPDATE awa.workflow_chores SET due_at = now() WHERE due_at < '3000-01-01'"
 
 
 class Episode:
@@ -122,20 +132,22 @@ class Episode:
             await self._call_debounced(args, options["priority"], options["tags"])
             return
         has_task = kind != "once" or pick((True, False))
-        self.story.append(f"enqueue {kind} {args} {options}, {has_task=}")
-        holder = promises.holder(memory, kind, args)
+        caller = pick(TENANTS) if kind == "scoped" else pick((*TENANTS, None))
+        self.story.append(f"enqueue {kind} {args} {options}, {has_task=}, {caller=}")
+        holder = promises.holder(memory, kind, args, caller)
         try:
-            if has_task:
-                job = await self.stage.app.tasks[kind].options(**options).enqueue(**args)
-            else:
-                options |= {"queue": QUEUES[0], "unique_opts": {"on_conflict": "ignore"}}
-                job = await self.stage.other_client.insert(args, kind=kind, **options)
+            with CALLER.set(caller):
+                if has_task:
+                    job = await self.stage.app.tasks[kind].options(**options).enqueue(**args)
+                else:
+                    options |= {"queue": QUEUES[0], "unique_opts": {"on_conflict": "ignore"}}
+                    job = await self.stage.other_client.insert(args, kind=kind, **options)
         except awa.UniqueConflict:
             assert holder.state == "running" or holder.kind == "flow", f"not replaced: {holder}"
             return
         before = await memory.look(self.conn)
         assert job.id == holder.id if holder else job.id not in before, f"wrong holder: {job.id}"
-        promises.check_untouched(before, memory, {job.id} if kind != "once" else ())
+        promises.check_untouched(before, memory, () if kind in ("once", "scoped") else {job.id})
         if job.insertion == "replaced":
             memory.replacements[job.id] += 1
             memory.touch(job.id)
@@ -184,6 +196,7 @@ class Episode:
         await self._look_after_rules()
         for row in claimed.jobs:
             promises.check_start(memory.jobs[row.job_id], memory)
+            await families.check_key_of_parent(self.conn, memory.jobs[row.job_id], memory)
             memory.starts[queue] += not memory.jobs[row.job_id].is_expired
             self.attempts.append(Attempt(row, ledger, monotonic()))
         if self.has_rate and queue == QUEUES[0]:
@@ -201,7 +214,7 @@ class Episode:
         finisher.stop()  # so that it returns when it has sent the result
         finisher.end(attempt, ending, busy_s)
         await finisher.run()
-        if job.kind != "flow":
+        if job.kind not in FLOWS:
             is_late = (attempt.row.metadata or {}).get("_awa_expires") == PASSED
             assert app.calls - calls == (not is_late), f"wrong number of calls: {job}"
 
@@ -209,6 +222,7 @@ class Episode:
         """Do the leader's work for workflows and rules."""
         while await do_chores(self.conn, settings=self.leader_settings):
             pass
+        await break_deadlocks(self.conn)
         await advance_unread(self.conn)
         await self.memory.look(self.conn)
         if self.memory.rule is not None:
@@ -288,7 +302,7 @@ class Episode:
                 return
         # An operation that restarts a child waits while the child's workflow is running.
         for attempt in list(self.attempts):
-            if self.memory.jobs[attempt.row.job_id].kind == "flow":
+            if self.memory.jobs[attempt.row.job_id].kind in FLOWS:
                 await self._run(attempt, "complete")
         await run_to_end(self.stage.runner)
 
@@ -333,6 +347,8 @@ class Episode:
         self.story.append(f"{method.__name__} {job_id} {values}")
         if method == client.retry:  # which can also restart the job's children
             self.memory.cancelled.clear()
+            if job_id in self.memory.jobs and self.memory.jobs[job_id].awaits_turn:
+                self.memory.run_now.add(job_id)
         with suppress(awa.Conflict, awa.UniqueConflict, awa.NotFound):
             await method(job_id, *values)
         before = await self.memory.look(self.conn)
@@ -376,7 +392,7 @@ class Episode:
         await self.memory.look(self.conn)
 
     async def settle(self):
-        """Remove all obstacles, and check that every job and workflow comes to an end."""
+        """Remove all obstacles. Each job must then end, be due later, or be named by the doctor."""
         if self.memory.rule is not None:
             await self._end_rule()
         if self.has_rate:
@@ -386,11 +402,12 @@ class Episode:
         self.leader_settings = awa.Settings(workflow_undo_minutes=0)
         for _ in range(SETTLE_MAX_ROUNDS):
             await self.conn.execute(BECOME_DUE)
+            await self.conn.execute(HURRY_CHORES)
             # An undo that ends the delay of a sequential job leaves its admission to the leader.
             await admit_waiting(self.conn, after=None, max_keys=100)
             await self._lead()
             unended = [job for job in self.memory.jobs.values() if job.state not in ENDED]
-            if not unended:
+            if not unended or await self._all_waits_are_known(unended):
                 await self.stage.world.audit()
                 return
             for queue in sorted({job.queue for job in unended}):
@@ -399,6 +416,15 @@ class Episode:
                 await self._run(attempt, "complete")
         raise AssertionError(f"these jobs never end: {unended}")
 
+    async def _all_waits_are_known(self, unended):
+        """Return whether a missing signal explains each wait, and the doctor says so."""
+        parked = {row["job_id"] for row in await rows(self.conn, "SELECT * FROM awa.parked_jobs")}
+        codes = families.findings_for(unended, parked, self.memory)
+        if not codes:
+            return codes is not None
+        await self.conn.execute(MINUTES_PASS)
+        return codes <= {finding.code for finding in await examine(self.conn, thorough=False)}
+
 
 class RetryEpisode(Episode):
     """A story in which operators mostly retry jobs, often with another queue or priority."""
@@ -406,6 +432,15 @@ class RetryEpisode(Episode):
     def __init__(self, stage, random, tasks=None):
         super().__init__(stage, random, tasks)
         self.kinds = ["retry", "retry", "retry", "cancel", "move_queue"]
+
+
+class FamilyEpisode(Episode):
+    """A story in which workflows share keys, while operators retry, cancel and undo."""
+
+    def __init__(self, stage, random, tasks=None):
+        super().__init__(stage, random, tasks or random.choices(FLOWS, k=2))
+        self.kinds = ["retry", "retry", "cancel", *self.kinds[:1]]
+        self.weights |= {self.work: 14, self.change_one_job: 2}
 
 
 class OverruledEpisode(Episode):

@@ -3,6 +3,7 @@
 from collections import Counter
 from dataclasses import replace
 
+from tests.concurrency.features import families
 from tests.concurrency.features.scene import ENDED, QUEUES, RENAMED, Memory, Operation, Seen
 
 # What an undo may restore, besides tags and the state.
@@ -11,25 +12,31 @@ HOLDING_KINDS = {"cancel", "dedupe", "erase", "reschedule", "move_queue", "edit_
 HOLDING_KINDS |= {"set_concurrency"}
 
 
-def unique_key(name, args):
+def unique_key(name, args, caller):
     """Return what makes two calls duplicates, or None if the task isn't unique."""
     kind = name.removesuffix(RENAMED)
     if kind == "once":
         return name, args["n"], args["tenant"], args.get("full", False)
+    if kind == "scoped":
+        return name, args["n"], caller
     return (name, args["n"]) if kind in ("replaced", "keyed", "flow") else None
 
 
-def holder(memory: Memory, kind, args) -> Seen | None:
+def key_of(job: Seen):
+    return unique_key(job.name, job.args, job.caller)
+
+
+def holder(memory: Memory, kind, args, caller=None) -> Seen | None:
     """Return the job of which a call is a duplicate."""
-    key = unique_key(kind, args)
+    key = unique_key(kind, args, caller)
     unended = (job for job in memory.jobs.values() if job.state not in ENDED)
-    return next((job for job in unended if key and unique_key(job.name, job.args) == key), None)
+    return next((job for job in unended if key and key_of(job) == key), None)
 
 
 def check_jobs(memory: Memory):
     """Check what holds after every action."""
     jobs = memory.jobs.values()
-    keys = Counter(unique_key(job.name, job.args) for job in jobs if job.state not in ENDED)
+    keys = Counter(key_of(job) for job in jobs if job.state not in ENDED)
     assert all(n == 1 for key, n in keys.items() if key), f"duplicates of a unique job: {keys}"
     running = Counter(job.key for job in jobs if job.state == "running" and job.key)
     for key, n in running.items():
@@ -43,6 +50,7 @@ def check_jobs(memory: Memory):
         if "_awa_awaits" in job.metadata:
             first = memory.started_with.setdefault(job.id, job.args)
             assert job.args == first, f"a started workflow has new arguments: {job}"
+    families.check_windows(memory)
 
 
 def check_untouched(before, memory: Memory, changed):
@@ -110,7 +118,12 @@ def _check_restored(change, job: Seen, memory: Memory):
     if memory.replacements[job.id] != change.replacements:
         moved_back = replace(job, queue=QUEUES[0], metadata=now.metadata)  # as the call has asked
         assert now == moved_back != job, f"undone after a replacement: {job}"
+    # A child is due when it gets its turn, and a workflow is woken to queue for its key.
+    is_woken = now.metadata.get("_awa_awaits", {}) is None and now.state == "available"
+    has_turns = is_woken or any("_awa_turn" in one.metadata for one in (job, now))
     for name in VALUES:
+        if has_turns and name == "run_at":
+            continue
         old, left, found, new = (
             getattr(one, name) for one in (change.before, change.after, job, now)
         )
@@ -118,7 +131,7 @@ def _check_restored(change, job: Seen, memory: Memory):
             assert found == left, f"the undo overwrites a newer {name}: {job}"
         if old != left:
             assert new == old, f"the undo doesn't restore {name}: {now}"
-    if job == change.after:
+    if job == change.after and not has_turns:
         assert now == change.before, f"the undo isn't exact: {now}, was {change.before}"
 
 

@@ -1,6 +1,7 @@
 """An application with every kind of job, and what the model remembers about its jobs."""
 
 from collections import Counter
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from itertools import count
@@ -8,6 +9,7 @@ from typing import Any
 
 import awa
 from tests.batch.kit import rows
+from tests.concurrency.features import families
 from tests.concurrency.features.debouncing import DEBOUNCE, Calls
 
 QUEUES = ("alpha", "beta")
@@ -16,6 +18,8 @@ ENDED = {"completed", "failed", "cancelled"}
 PASSED = "2020-01-01T00:00:00Z"  # as the value of `expires`
 RENAMED = "_v2"  # each task also exists under a name with this ending
 REPLACE = {"by_args": ["n"], "on_conflict": "replace"}
+FLOWS = ("flow", "window", "transfer", "approval")
+CALLER: ContextVar[str | None] = ContextVar("caller", default=None)  # the scope of a call
 
 JOBS = f"""
     SELECT j.id, replace(j.kind, '{RENAMED}', '') AS kind, j.kind AS name,
@@ -38,7 +42,7 @@ JOBS = f"""
 LEAKED_PERMITS = f"""
     SELECT a.* FROM awa.concurrency_admissions a LEFT JOIN ({JOBS}) j ON j.id = a.job_id
      WHERE j.key IS DISTINCT FROM a.key OR j.state IN ('completed', 'failed', 'cancelled')
-        OR j.kind <> 'flow' AND j.id IN (SELECT job_id FROM awa.deferred_jobs)
+        OR j.kind NOT IN {FLOWS} AND j.id IN (SELECT job_id FROM awa.deferred_jobs)
         OR j.id IN (SELECT job_id FROM awa.parked_jobs)
 """
 
@@ -70,9 +74,21 @@ class Seen:
         return self.metadata.get("_awa_parent")
 
     @property
+    def has_ended(self):
+        return self.state in ENDED
+
+    @property
+    def awaits_turn(self):
+        return self.metadata.get("_awa_turn") == "awaited"
+
+    @property
+    def caller(self):
+        return self.metadata.get("_awa_context", {}).get("caller")
+
+    @property
     def is_related(self):
         """True if the leader may change the job because of a relative."""
-        return self.kind == "flow" or self.parent is not None
+        return self.kind in FLOWS or self.parent is not None
 
     @property
     def is_early(self):
@@ -116,6 +132,8 @@ class Memory:
         self.versions: dict[int, int] = {}
         self.replacements = Counter()
         self.left_line: set[int] = set()  # the jobs that have ever ended, or changed their key
+        self.rekeyed: set[int] = set()  # the jobs whose key or limit an operation has changed
+        self.run_now: set[int] = set()  # the children that an operator has started out of turn
         self.cancelled: set[int] = set()  # since the last request that can restart jobs
         self.undoable: list[Operation] = []
         self.rule: Operation | None = None
@@ -132,6 +150,8 @@ class Memory:
         for id_, job in self.jobs.items():
             if job.state in ENDED or job.key != before.get(id_, job).key:
                 self.left_line.add(id_)
+            if (job.key, job.most) != (before.get(id_, job).key, before.get(id_, job).most):
+                self.rekeyed.add(id_)
             is_own = by is not None and id_ in before and changed(before[id_], job)
             if job == before.get(id_) and not is_own:
                 continue
@@ -153,12 +173,15 @@ class Application:
     def __init__(self, client):
         self.outcome = "complete"
         self.calls = 0
+        awa.before_enqueue(lambda: {"caller": CALLER.get()}, scope=["caller"])
 
         def define(kind, **options):
             async def handler(n: int, tenant: str, full: bool = False):
                 return self._handle()
 
             options |= {"queue": QUEUES[0], "max_attempts": 2}
+            if kind != "scoped":
+                options["scope"] = []
             client.task(kind=kind + RENAMED, **options)(handler)
             return client.task(kind=kind, **options)(handler)
 
@@ -166,6 +189,7 @@ class Application:
             "plain": define("plain"),
             "expiring": define("expiring", expires=3600),
             "once": define("once", unique_opts={"on_conflict": "ignore"}),
+            "scoped": define("scoped", unique_opts={"by_args": ["n"], "on_conflict": "ignore"}),
             "replaced": define("replaced", unique_opts=REPLACE),
             "debounced": define("debounced", debounce=DEBOUNCE),
             "ordered": define("ordered", concurrency_key="line-{tenant}", sequential="continue"),
@@ -177,10 +201,13 @@ class Application:
             await child.run(n, tenant)
             await child.run(n, TENANTS[0], full)
 
-        options = {"queue": QUEUES[0], "max_attempts": 2, "unique_opts": REPLACE}
-        options["concurrency_key"] = "flow-{tenant}"
-        client.workflow(kind=f"flow{RENAMED}", **options)(flow)
-        self.tasks["flow"] = client.workflow(kind="flow", **options)(flow)
+        booking = define("booking", concurrency_key="flow-{tenant}")
+        for kind, function in ({"flow": flow} | families.define(child, booking)).items():
+            options = {"queue": QUEUES[0], "max_attempts": 2, "concurrency_key": "flow-{tenant}"}
+            if kind == "flow":
+                options |= {"unique_opts": REPLACE, "scope": []}
+            client.workflow(kind=kind + RENAMED, **options)(function)
+            self.tasks[kind] = client.workflow(kind=kind, **options)(function)
 
     def _handle(self):
         self.calls += 1

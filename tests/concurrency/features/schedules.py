@@ -121,5 +121,5 @@ class ScheduledEpisode(Episode):
         for tick in ticks:
             one, job = self.schedules[tick["name"]], memory.jobs[tick["job_id"]]
             assert (job.name, job.args["n"]) == (one.kind, one.args["n"]), f"wrong job: {job}"
-            if promises.unique_key(one.kind, one.args) is None:
+            if promises.unique_key(one.kind, one.args, None) is None:
                 assert (job.queue, job.id in before) == (one.queue, False), f"wrong job: {job}"

@@ -123,7 +123,9 @@ class SecondSteps(Episode):
         operation = Operation(row["id"], undone.kind)
         before, items = await self._carry_out(operation)
         assert {item["job_id"] for item in items} == meant.keys(), "it lists other jobs"
-        refused = {item["job_id"] for item in items if item["reason"] == "unique_conflict"}
+        # A later cancellation by a search also applies to the jobs that are cancelled already.
+        reasons = ("unique_conflict", "cancelled_again")
+        refused = {item["job_id"] for item in items if item["reason"] in reasons}
         promises.check_undo(replace(undone, changes=meant), operation, refused, before, memory)
         for id_ in operation.changes:
             del undone.changes[id_]

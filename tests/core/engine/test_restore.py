@@ -4,6 +4,7 @@ The tests use pg_dump, pg_restore and a second cluster. Transaction ids start lo
 transaction ids that the store has recorded have no meaning.
 """
 
+from contextvars import ContextVar
 from pathlib import Path
 
 import psycopg
@@ -11,6 +12,7 @@ import pytest
 from psycopg import AsyncConnection
 from psycopg import errors as pg
 
+from awa import before_enqueue
 from awa.core.db import run
 from awa.core.db.migrate import migrate
 from awa.core.errors import DatabaseError
@@ -22,6 +24,7 @@ from awa.toolkit import history
 from tests.fixtures.engine import World
 from tests.fixtures.history import record
 from tests.fixtures.restores import all_waiting_are_served_once, carry_over
+from tests.workflows.documents import Document
 from tests.workflows.shop import open_shop
 from tests.workflows.windows import paid, under_way, with_batch
 
@@ -127,6 +130,31 @@ async def test_restored_window_keeps_its_limit_and_its_order(
         assert await under_way(shop) == [0, 1, 10]
         assert await shop.result(job) == paid(5)
         assert shop.ran == [f"charge {n}" for n in (0, 1, 10, 2, 3, 4)]
+
+
+async def test_restored_keys_and_scopes_keep_jobs_apart(
+    aged: World, binaries: PostgresBinaries, tmp_path: Path, database_url: str, young_url: str
+) -> None:
+    tenant = ContextVar("tenant", default="acme")
+    before_enqueue(lambda: {"tenant": tenant.get()}, scope=["tenant"])
+    unique = {"unique_opts": {"on_conflict": "ignore"}, "queue": "unserved"}
+    async with open_shop(database_url, aged.conn) as shop:
+        document = Document(shop, "child")
+        _, retry = await document.end_first("retry")
+        second = await shop.started(document.index, 2)
+        await retry()
+        await shop.lead()
+        holder = await shop.charge.options(**unique).enqueue(1)
+    carry_over(binaries, database_url, young_url, tmp_path / "dump")
+    there = await restored(young_url)
+    async with there.conn, open_shop(young_url, there.conn) as shop:
+        document = Document(shop, "child")
+        assert await document.versions() == []
+        await shop.client.signal(second, "go")
+        assert await document.versions() == [2, 1]
+        assert (await shop.charge.options(**unique).enqueue(1)).id == holder.id
+        with tenant.set("globex"):
+            assert (await shop.charge.options(**unique).enqueue(1)).id != holder.id
 
 
 @pytest.mark.long
