@@ -6,12 +6,13 @@ client.
 """
 
 from collections.abc import Awaitable, Callable
-from contextlib import AbstractContextManager, ExitStack
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from contextvars import ContextVar
 from typing import Any, Final, Protocol
 
 framework_scopes: Final[list[Callable[[], AbstractContextManager[None]]]] = []
 thread_preparations: Final[list[Callable[[], None]]] = []
+_NO_SCOPE: Final = nullcontext()
 
 
 class StepScopes(Protocol):
@@ -31,6 +32,8 @@ def application_code() -> AbstractContextManager[object, Any]:
 
     This isn't a generator, because `contextmanager` fails on exceptions that are frozen.
     """
+    if not framework_scopes:
+        return _NO_SCOPE
     with ExitStack() as stack:
         for scope in framework_scopes:
             stack.enter_context(scope())

@@ -22,7 +22,6 @@ from awa.apps.worker.running.sqlalchemy_transactions import (
 )
 from awa.core.errors import Conflict
 from awa.core.support.waiting import in_daemon_thread, running_loop
-from awa.core.tasks.scopes import VariableScope
 
 ORM_MODULE: Final = "sqlalchemy.orm"
 
@@ -51,8 +50,7 @@ class SessionScope(User):
         self._may_continue = may_continue
 
     def __enter__(self) -> None:
-        self._variable = VariableScope(_USER, self)
-        self._variable.__enter__()
+        self._token = _USER.set(self)
 
     def __exit__(self, raised: type[BaseException] | None, *_: object) -> None:
         for transaction in self._end(raised):
@@ -80,10 +78,11 @@ class SessionScope(User):
 
     def _end(self, raised: type[BaseException] | None) -> list[OpenTransaction]:
         """Mark it as ended, and return the transactions to release."""
-        self._variable.__exit__()
-        del self._variable
+        if _USER.get() is self:  # the garbage collector closes an attempt in another context
+            _USER.reset(self._token)
+        del self._token  # it refers to the context, which may refer to this scope
         self.is_running = False
-        if raised is None:
+        if raised is None and self.job is not None:
             for transaction in filter(self._job_may_commit, self.transactions.copy()):
                 transaction.leave_to_job(self)
         return list(self.transactions)
