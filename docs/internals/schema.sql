@@ -368,6 +368,13 @@ CREATE TABLE awa.approval_policies (
     CONSTRAINT approval_policies_expiry_seconds_check CHECK (((expiry_seconds >= (1)::double precision) AND (expiry_seconds <= (31622400)::double precision))),
     CONSTRAINT approval_policies_more_than_check CHECK ((more_than >= 0))
 );
+CREATE TABLE awa.task_declarations (
+    kind text NOT NULL,
+    version text NOT NULL,
+    keys jsonb NOT NULL,
+    first_declared_at timestamp with time zone DEFAULT now() NOT NULL,
+    last_declared_at timestamp with time zone DEFAULT now() NOT NULL
+);
 CREATE VIEW awa.attempt_facts AS
  SELECT NULL::text AS state,
     NULL::timestamp with time zone AS claimed_at,
@@ -811,9 +818,9 @@ CREATE VIEW awa.deferred_places AS
     max_attempts,
     args,
     COALESCE(tags, '{}'::text[]) AS tags,
-    COALESCE((metadata - '_awa_progress'::text), '{}'::jsonb) AS metadata,
+    awa.shown_metadata(parent_step, run_at, COALESCE((metadata - '_awa_progress'::text), '{}'::jsonb)) AS metadata,
     COALESCE(errors, '[]'::jsonb) AS errors,
-    run_at,
+    awa.due_time(parent_step, run_at) AS run_at,
     created_at,
     deferred_at AS ready_at,
     NULL::timestamp with time zone AS attempted_at,
@@ -1099,6 +1106,25 @@ UNION ALL
     finished_places.enqueue_shard,
     finished_places.progress
    FROM awa.finished_places;
+CREATE TABLE awa.workflow_inbox (
+    workflow_id bigint NOT NULL,
+    step_id bigint DEFAULT 0 NOT NULL,
+    added_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    delta integer DEFAULT 0 NOT NULL,
+    unread boolean DEFAULT true NOT NULL
+)
+WITH (autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
+ALTER TABLE ONLY awa.workflow_inbox REPLICA IDENTITY FULL;
+CREATE TABLE awa.workflow_values (
+    workflow_id bigint NOT NULL,
+    step_id bigint NOT NULL,
+    job_id bigint NOT NULL,
+    bytes integer DEFAULT 0 NOT NULL,
+    value json,
+    error jsonb,
+    classes text,
+    notes text
+);
 CREATE TABLE awa.overtaken_operations (
     operation_id uuid NOT NULL,
     overtaken_id uuid NOT NULL
@@ -1222,15 +1248,14 @@ CREATE SEQUENCE awa.job_positions
     NO MINVALUE
     NO MAXVALUE
     CACHE 1;
-CREATE TABLE awa.workflow_inbox (
-    workflow_id bigint NOT NULL,
-    step_id bigint DEFAULT 0 NOT NULL,
-    added_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    delta integer DEFAULT 0 NOT NULL,
-    unread boolean DEFAULT true NOT NULL
-)
-WITH (autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
-ALTER TABLE ONLY awa.workflow_inbox REPLICA IDENTITY FULL;
+CREATE VIEW awa.parked_jobs AS
+ SELECT job_id,
+    priority,
+    concurrency_key,
+    concurrency_limit,
+    (awa.is_sequential(concurrency_key, metadata) IS TRUE) AS is_sequential
+   FROM awa.deferred_jobs d
+  WHERE ((state = 'available'::text) AND (held_by IS NULL));
 CREATE TABLE awa.held_ranges (
     lane_id integer NOT NULL,
     seqs int8multirange NOT NULL,
@@ -1302,16 +1327,6 @@ CREATE VIEW awa.awaited_handlers AS
            FROM awa.workflow_chores c
           WHERE ((c.workflow_id = h.job_id) AND (c.action = 'release'::text))
          LIMIT 1));
-CREATE TABLE awa.workflow_values (
-    workflow_id bigint NOT NULL,
-    step_id bigint NOT NULL,
-    job_id bigint NOT NULL,
-    bytes integer DEFAULT 0 NOT NULL,
-    value json,
-    error jsonb,
-    classes text,
-    notes text
-);
 CREATE TABLE awa.ring_slots (
     slot smallint NOT NULL,
     retired_txid xid8,
@@ -1953,6 +1968,13 @@ UNION ALL
     f.parent_step,
     f.replaced_at
    FROM awa.finished_jobs f;
+CREATE VIEW awa.jobs_in_line AS
+ SELECT job_id,
+    concurrency_key,
+    has_turn,
+    awa.line_position(job_id, metadata) AS "position"
+   FROM awa.deferred_jobs d
+  WHERE (awa.is_sequential(concurrency_key, metadata) AND ((NOT awa.awaits_turn(parent_step, run_at)) OR (attempt > 0) OR (metadata ? '_awa_turn'::text)));
 CREATE TABLE awa.kept_unique_keys (
     job_id bigint NOT NULL,
     key bytea NOT NULL,
@@ -2072,7 +2094,7 @@ UNION ALL
             f.queue,
             f.attempt
            FROM awa.finished_jobs f
-          WHERE (f.job_id = h.job_id)
+          WHERE ((f.job_id = h.job_id) AND ((f.state <> 'failed'::text) OR (h.runtime_id <> awa.no_runtime())))
  OFFSET 0) j)
   WHERE ((h.ended_at < (now() - '00:01:00'::interval)) AND (j.concurrency_key IS NOT NULL));
 CREATE TABLE awa.kind_paces (
@@ -2479,14 +2501,6 @@ ALTER TABLE awa.owed_follow_ups ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY
     NO MAXVALUE
     CACHE 1
 );
-CREATE VIEW awa.parked_jobs AS
- SELECT job_id,
-    priority,
-    concurrency_key,
-    concurrency_limit,
-    (awa.is_sequential(concurrency_key, metadata) IS TRUE) AS is_sequential
-   FROM awa.deferred_jobs d
-  WHERE ((state = 'available'::text) AND (held_by IS NULL));
 CREATE VIEW awa.pending_items AS
  SELECT ctid,
     operation_id,
@@ -2689,9 +2703,9 @@ UNION ALL
     d.attempt,
     d.args,
     COALESCE(d.tags, '{}'::text[]) AS tags,
-    awa.without_progress(d.metadata) AS metadata,
+    awa.without_progress(awa.shown_metadata(d.parent_step, d.run_at, d.metadata)) AS metadata,
     COALESCE(d.errors, '[]'::jsonb) AS errors,
-    d.run_at,
+    awa.due_time(d.parent_step, d.run_at) AS run_at,
     d.created_at,
     NULL::timestamp with time zone AS finalized_at,
     NULL::uuid AS runtime_id,
@@ -2730,13 +2744,6 @@ CREATE TABLE awa.stranded_attempts (
     open_since timestamp with time zone,
     job_id bigint,
     rescued_at timestamp with time zone
-);
-CREATE TABLE awa.task_declarations (
-    kind text NOT NULL,
-    version text NOT NULL,
-    keys jsonb NOT NULL,
-    first_declared_at timestamp with time zone DEFAULT now() NOT NULL,
-    last_declared_at timestamp with time zone DEFAULT now() NOT NULL
 );
 CREATE TABLE awa.task_keys (
     kind text NOT NULL,
@@ -2792,7 +2799,7 @@ CREATE VIEW awa.waiting_backlog AS
     lane_backlog.slot
    FROM awa.lane_backlog
 UNION ALL
- SELECT d.job_id AS id,
+ SELECT d.id,
     d.kind,
     d.queue,
     d.state,
@@ -2800,22 +2807,22 @@ UNION ALL
     d.attempt,
     d.max_attempts,
     d.args,
-    COALESCE(d.tags, '{}'::text[]) AS tags,
-    COALESCE((d.metadata - '_awa_progress'::text), '{}'::jsonb) AS metadata,
-    COALESCE(d.errors, '[]'::jsonb) AS errors,
+    d.tags,
+    d.metadata,
+    d.errors,
     d.run_at,
     d.created_at,
-    d.deferred_at AS ready_at,
-    NULL::timestamp with time zone AS attempted_at,
-    NULL::timestamp with time zone AS finalized_at,
-    NULL::timestamp with time zone AS deadline_at,
-    NULL::uuid AS runtime_id,
-    (COALESCE((d.route_shard)::integer, 0))::smallint AS enqueue_shard,
-    (d.metadata -> '_awa_progress'::text) AS progress,
+    d.ready_at,
+    d.attempted_at,
+    d.finalized_at,
+    d.deadline_at,
+    d.runtime_id,
+    d.enqueue_shard,
+    d.progress,
     NULL::integer AS lane_id,
     NULL::bigint AS lane_seq,
     NULL::smallint AS slot
-   FROM awa.deferred_jobs d
+   FROM awa.deferred_places d
   WHERE (d.state <> 'waiting_external'::text);
 CREATE VIEW awa.waiting_jobs AS
  SELECT lane_available.id,
@@ -3230,6 +3237,11 @@ CREATE INDEX deferred_jobs_by_state ON awa.deferred_jobs USING btree (state, que
 CREATE INDEX deferred_jobs_failing ON awa.deferred_jobs USING btree (kind, ((errors IS NOT NULL)), attempt) WHERE (attempt >= 3);
 CREATE INDEX deferred_jobs_held ON awa.deferred_jobs USING btree (held_by, queue, priority, run_at, job_id) WHERE (held_by IS NOT NULL);
 CREATE INDEX deferred_jobs_held_by_value ON awa.deferred_jobs USING btree (NULLIF(held_by, '00000000-0000-0000-0000-000000000000'::uuid), held_key, queue, priority, run_at, job_id) WHERE (held_key IS NOT NULL);
+CREATE INDEX deferred_jobs_in_line ON awa.deferred_jobs USING btree (concurrency_key, has_turn, (
+CASE
+    WHEN (jsonb_typeof((metadata #> '{_awa_turn,position}'::text[])) = 'number'::text) THEN ((metadata #> '{_awa_turn,position}'::text[]))::numeric
+    ELSE (job_id)::numeric
+END)) WHERE ((concurrency_key IS NOT NULL) AND (metadata ? '_awa_sequential'::text) AND ((NOT ((parent_step IS NOT NULL) AND (run_at >= '9000-01-01 00:00:00+00'::timestamp with time zone) AND (run_at < '9995-01-01 00:00:00+00'::timestamp with time zone))) OR (attempt > 0) OR (metadata ? '_awa_turn'::text)));
 CREATE INDEX deferred_jobs_parked ON awa.deferred_jobs USING btree (concurrency_key, priority, job_id) WHERE ((state = 'available'::text) AND (held_by IS NULL));
 CREATE INDEX deferred_jobs_queue_job_id_idx ON awa.deferred_jobs USING btree (queue, job_id);
 CREATE INDEX deferred_jobs_queue_job_id_idx1 ON awa.deferred_jobs USING btree (queue, job_id) WHERE (state = 'available'::text);
@@ -3257,6 +3269,7 @@ CREATE INDEX finished_jobs_failed_at ON awa.finished_jobs USING btree (finalized
 CREATE INDEX finished_jobs_failed_children ON awa.finished_jobs USING btree (parent_step, job_id) WHERE ((parent_step IS NOT NULL) AND (state <> 'completed'::text));
 CREATE INDEX finished_jobs_finalized_at_idx ON awa.finished_jobs USING btree (finalized_at);
 CREATE INDEX finished_jobs_halting ON awa.finished_jobs USING btree (concurrency_key, job_id) WHERE ((concurrency_key IS NOT NULL) AND (state = 'failed'::text) AND ((metadata -> '_awa_sequential'::text) = 'true'::jsonb));
+CREATE INDEX finished_jobs_lost_follow_ups ON awa.finished_jobs USING btree (finalized_at) WHERE ((state = 'failed'::text) AND (errors @> '[{"lost_follow_ups": true}]'::jsonb));
 CREATE INDEX finished_jobs_queue_idx ON awa.finished_jobs USING btree (queue) WHERE (state = 'failed'::text);
 CREATE INDEX http_sessions_expires_at_idx ON awa.http_sessions USING btree (expires_at);
 CREATE INDEX job_changes_at_idx ON awa.job_changes USING btree (at);

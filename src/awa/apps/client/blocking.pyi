@@ -395,8 +395,9 @@ class Client:
         enqueued. A fleet finds only jobs that were enqueued without a placement `key` or
         `database`, or else those in the database of `connection`.
 
-        It looks only in the caller's scope: see `awa.before_enqueue`. As with `cancel`, no undo
-        restarts a job with this key that is cancelled already.
+        It looks only in the caller's scope, unless the task has `scope=[]`: see
+        `awa.before_enqueue`. As with `cancel`, no undo restarts a job with this key that is
+        cancelled already.
 
         Args:
             args: The job's arguments.
@@ -414,8 +415,9 @@ class Client:
             The cancelled job.
 
         Raises:
-            ValidationError: If nothing identifies the job, or both `key` and `unique_opts` are
-                given.
+            ValidationError: If nothing identifies the job, both `key` and `unique_opts` are given,
+                or the scope has no value. An explicit `key` of a task with `scope=[]` needs no
+                value if you pass `kind`, or if a job holds the key.
             NotFound: If no job holds the key.
             Conflict: If the job that holds the key has already ended, or if no job holds it and
                 another transaction keeps changing a cancelled job with this key.
@@ -717,7 +719,7 @@ class Client:
         Raises:
             ValidationError: If an argument is invalid, or the filter is empty without `allow_all`.
                 Also if the search has a relative time, such as `age:>1h`.
-            Conflict: If this client already declares a rule with this name.
+            Conflict: If this client has been started, or already declares a rule with this name.
 
         Example:
             >>> client.declare_rule("payments", "breaker", {}, {"kind": "charge"})
@@ -1699,7 +1701,8 @@ class Client:
 
         Raises:
             ValidationError: If an argument is invalid.
-            Conflict: If this client already declares a schedule with this name.
+            Conflict: If this client has been started, or already declares a schedule with this
+                name.
 
         Example:
             >>> client.periodic(
@@ -2651,7 +2654,8 @@ class Client:
             ValidationError: If a queue or role is invalid.
             SchemaNotMigrated: If the schema is missing or incompatible.
             DatabaseError: If the database is unreachable.
-            Conflict: If the client has already been started.
+            Conflict: If the client has already been started, or another application without an
+                `app` has a schedule of the same name.
 
         Example:
             >>> @client.task(queue="email")
@@ -2797,6 +2801,9 @@ class Client:
             sequential: Run the jobs of a concurrency key one at a time, in order. With True, a
                 failed job blocks the later jobs. With "continue", the next job starts anyway.
             debounce: Run only the last of several calls with the same key. See `awa.Debounce`.
+            scope: Pass `[]` if the task's unique and debounced jobs belong to no tenant, or if
+                their arguments identify it. Equal calls then merge, whoever makes them. By default,
+                they merge within the scope that `awa.before_enqueue` declares.
             on_completed: A synchronous function that receives the job and returns follow-up jobs
                 (argument objects or drafts). They are inserted in the transaction that completes
                 the job.
@@ -2874,6 +2881,9 @@ class Client:
             sequential: Run the jobs of a concurrency key one at a time, in order. With True, a
                 failed job blocks the later jobs. With "continue", the next job starts anyway.
             debounce: Run only the last of several calls with the same key. See `awa.Debounce`.
+            scope: Pass `[]` if the task's unique and debounced jobs belong to no tenant, or if
+                their arguments identify it. Equal calls then merge, whoever makes them. By default,
+                they merge within the scope that `awa.before_enqueue` declares.
             on_completed: A synchronous function that receives the job and returns follow-up jobs
                 (argument objects or drafts). They are inserted in the transaction that completes
                 the job.
@@ -2949,6 +2959,9 @@ class Client:
             sequential: Run the jobs of a concurrency key one at a time, in order. With True, a
                 failed job blocks the later jobs. With "continue", the next job starts anyway.
             debounce: Run only the last of several calls with the same key. See `awa.Debounce`.
+            scope: Pass `[]` if the task's unique and debounced jobs belong to no tenant, or if
+                their arguments identify it. Equal calls then merge, whoever makes them. By default,
+                they merge within the scope that `awa.before_enqueue` declares.
             on_completed: A synchronous function that receives the job and returns follow-up jobs
                 (argument objects or drafts). They are inserted in the transaction that completes
                 the job.
@@ -3121,8 +3134,8 @@ class Client:
             **options: The task options that `awa.TaskOptions` explains: `kind`, `aliases`, `queue`,
                 `priority`, `tags`, `max_attempts`, `backoff`, `autoretry_for`, `timeout`,
                 `expires`, `unique_opts`, `concurrency_key`, `concurrency_limit`, `sequential`,
-                `on_completed`, `on_failed`, `unknown_args` and `keep`. Workflows don't support
-                `executor` or `debounce`.
+                `scope`, `on_completed`, `on_failed`, `unknown_args` and `keep`. Workflows don't
+                support `executor` or `debounce`.
 
         Returns:
             An `awa.FunctionTask`, or a decorator that creates one.
@@ -3173,8 +3186,8 @@ class Client:
             **options: The task options that `awa.TaskOptions` explains: `kind`, `aliases`, `queue`,
                 `priority`, `tags`, `max_attempts`, `backoff`, `autoretry_for`, `timeout`,
                 `expires`, `unique_opts`, `concurrency_key`, `concurrency_limit`, `sequential`,
-                `on_completed`, `on_failed`, `unknown_args` and `keep`. Workflows don't support
-                `executor` or `debounce`.
+                `scope`, `on_completed`, `on_failed`, `unknown_args` and `keep`. Workflows don't
+                support `executor` or `debounce`.
 
         Returns:
             An `awa.FunctionTask`, or a decorator that creates one.
