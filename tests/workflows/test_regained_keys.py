@@ -141,3 +141,61 @@ async def test_borrowed_permit_is_not_freed_beside_an_open_retry(shop, connect):
         await shop.lead()
 
     assert await rows(shop.conn, "SELECT job_id FROM awa.awaited_handlers") == [{"job_id": first}]
+
+
+@pytest.mark.parametrize("is_nested", [False, True])
+@pytest.mark.parametrize("retried", ["index", "write"])
+async def test_child_that_halts_the_holder_of_the_key_does_not_wait_for_it(
+    shop, retried, is_nested
+):
+    written, broken = [], {1}
+    in_order = {"concurrency_key": "store", "sequential": True}
+
+    @shop.client.task(kind="write")
+    async def write(version: int) -> None:
+        if version in broken:
+            raise awa.TerminalError("the provider is down")
+        written.append(version)
+
+    @shop.client.workflow
+    async def part(version: int) -> None:
+        await write.run(version)
+
+    @shop.client.workflow(kind="index", concurrency_key="document")
+    async def index(version: int) -> None:
+        await (part if is_nested else write).options(**in_order).run(version)
+
+    await shop.started(index, 1)
+    second = await shop.started(index, 2)
+    broken.clear()
+
+    await shop.client.retry((await shop.ids(retried))[0])
+    await drain(shop.client)
+    if is_nested and retried == "write":
+        await shop.client.retry((await shop.ids("part"))[0])
+        await drain(shop.client)
+
+    assert (written, await shop.state(second)) == ([1, 2], "completed")
+
+
+async def test_child_workflow_takes_no_key_while_it_waits_for_that_of_its_parent(shop):
+    @shop.client.workflow(concurrency_key="store")
+    async def part(version: int) -> None:
+        await shop.charge.run(version)
+
+    @shop.client.workflow(concurrency_key="document")
+    async def index(version: int) -> None:
+        if version > 1:
+            await awa.receive("go")
+        await part.run(version)
+
+    first = await shop.started(index, 1)
+    cancellation = await shop.operate("cancel", {"ids": [first]})
+    second = await shop.started(index, 2)
+    await shop.undo(cancellation)
+    await drain(shop.client)
+
+    await shop.client.signal(second, "go")
+    await drain(shop.client)
+
+    assert shop.ran == ["charge 2", "charge 1"]

@@ -4,26 +4,41 @@
 --
 -- A workflow that waits again queues for its key like any other job. One that stays failed can't
 -- queue. It borrows a free permit, and keeps it as a cancelled workflow does (outlast_handlers.sql).
+--
+-- A job that holds up another key doesn't wait, and neither do its descendants. The workflow that
+-- has the missing key could be waiting for them.
+
+-- Returns whether other jobs wait for a key that this job holds, or for which it is first in line.
+-- index: the indexes of awa.has_parked and awa.key_holders
+CREATE OR REPLACE FUNCTION awa.holds_up_key(p_job bigint, p_key text) RETURNS boolean
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    IF NOT awa.has_parked(p_key) THEN RETURN false; END IF;
+    RETURN p_job IN (SELECT holder.job_id FROM awa.key_holders(p_key) holder);
+END $$;
 
 -- Returns the workflows, from this one upwards, that lack their key or have only borrowed it.
 -- index: concurrency_admissions and stopping_handlers primary keys; those of awa.keyed_ancestors
 -- bound: the ancestors, and the permits of their keys
 CREATE OR REPLACE FUNCTION awa.ancestors_without_key(p_workflow bigint)
 RETURNS TABLE (job_id bigint, state text, key text, permits int, is_kept boolean)
-LANGUAGE plpgsql STABLE
+LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
-#variable_conflict use_column
+DECLARE
+    ancestor record;
 BEGIN
-    RETURN QUERY
-    SELECT ancestor.job_id, ancestor.state, ancestor.key, ancestor.permits,
-           EXISTS (SELECT FROM awa.awaited_handlers kept
-                    WHERE kept.key_hash = awa.hash_of_key(ancestor.key)
-                      AND kept.lane_seq = -ancestor.job_id OFFSET 0)
-      FROM awa.keyed_ancestors(p_workflow) ancestor
-     WHERE ancestor.state IS NOT NULL AND NOT ancestor.has_turn
-       AND NOT EXISTS (SELECT FROM awa.concurrency_admissions permit
-                        WHERE permit.key = ancestor.key AND permit.job_id = ancestor.job_id
-                       OFFSET 0);
+    FOR ancestor IN SELECT * FROM awa.keyed_ancestors(p_workflow) LOOP
+        RETURN QUERY
+        SELECT ancestor.job_id, ancestor.state, ancestor.key, ancestor.permits,
+               EXISTS (SELECT FROM awa.awaited_handlers kept
+                        WHERE kept.key_hash = awa.hash_of_key(ancestor.key)
+                          AND kept.lane_seq = -ancestor.job_id OFFSET 0)
+         WHERE ancestor.state IS NOT NULL AND NOT ancestor.has_turn
+           AND NOT EXISTS (SELECT FROM awa.concurrency_admissions permit
+                            WHERE permit.key = ancestor.key AND permit.job_id = ancestor.job_id
+                           OFFSET 0);
+        EXIT WHEN awa.holds_up_key(ancestor.job_id, ancestor.key);
+    END LOOP;
 END $$;
 
 -- Returns whether a workflow and those above it have their keys. Otherwise the highest one that
@@ -111,8 +126,28 @@ BEGIN
     ON CONFLICT DO NOTHING;
 END $$;
 
--- Ends the locked `regain` chores whose workflows have their keys or no longer need them, and has
--- their windows filled. Returns how many. The others are checked again later.
+-- Returns those of a window's next children that may start as far as keys are concerned. For the
+-- others, it adds the chore `regain`, unless one exists that the leader isn't about to end.
+-- index: deferred_jobs primary key; workflow_chores (workflow_id, step_id); the indexes of
+--        awa.regain_keys and awa.holds_up_key
+-- bound: the given rows
+CREATE OR REPLACE FUNCTION awa.covered_children(p_workflow bigint, p_ids bigint[]) RETURNS bigint[]
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    IF awa.regain_keys(p_workflow) THEN RETURN p_ids; END IF;
+    INSERT INTO awa.workflow_chores (workflow_id, action)
+    SELECT p_workflow, 'regain'
+     WHERE NOT EXISTS (SELECT FROM awa.workflow_chores chore
+                        WHERE chore.workflow_id = p_workflow AND chore.action = 'regain'
+                          FOR SHARE SKIP LOCKED);
+    RETURN ARRAY(SELECT child.job_id FROM awa.deferred_jobs child
+                  WHERE child.job_id = ANY (p_ids)
+                    AND CASE WHEN child.metadata ? '_awa_sequential'
+                             THEN awa.holds_up_key(child.job_id, child.concurrency_key) END);
+END $$;
+
+-- Has the windows of these locked `regain` chores filled. Ends the chores whose workflows have their
+-- keys or no longer need them, and returns how many. The others are checked again later.
 -- index: workflow_chores primary key; the indexes of awa.regain_keys and awa.has_open_children
 -- bound: the given rows, and their ancestors
 -- The pause can be long, because a workflow that gets its key fills its windows when it waits again.
@@ -125,11 +160,9 @@ DECLARE
            AND CASE WHEN awa.has_open_children(chore.workflow_id)
                     THEN awa.regain_keys(chore.workflow_id) ELSE true END);
 BEGIN
-    WITH deleted AS (
-        DELETE FROM awa.workflow_chores chore WHERE chore.id = ANY (ended)
-        RETURNING chore.workflow_id
-    )
-    INSERT INTO awa.workflow_inbox (workflow_id) SELECT deleted.workflow_id FROM deleted;
+    INSERT INTO awa.workflow_inbox (workflow_id)
+    SELECT chore.workflow_id FROM awa.workflow_chores chore WHERE chore.id = ANY (p_chores);
+    DELETE FROM awa.workflow_chores chore WHERE chore.id = ANY (ended);
     UPDATE awa.workflow_chores chore
        SET due_at = clock_timestamp() + least(interval '0.5 s' + (now() - chore.added_at) / 4, '30 s')
      WHERE chore.id = ANY (p_chores);

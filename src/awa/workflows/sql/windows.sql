@@ -84,7 +84,8 @@ END $$;
 -- when all have completed. Returns false if it has skipped a locked child.
 -- moves: scheduled -> available
 -- index: deferred_jobs primary key; workflow_places and workflow_chores (workflow_id, step_id); the
---        indexes of awa.free_places, awa.regain_keys, awa.admit_children and awa.open_steps
+--        indexes of awa.free_places, awa.covered_children, awa.admit_children and
+--        awa.open_steps
 -- bound: the places of the window; admits at most 1,000 children
 CREATE OR REPLACE FUNCTION awa.fill_window(p_window awa.workflow_windows) RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
@@ -111,14 +112,8 @@ BEGIN
                 ORDER BY child.job_id LIMIT least(free, admitted_max)) waiting
          LIMIT least(free, admitted_max));
     IF next_ids <> '{}' THEN
-        IF NOT awa.regain_keys(p_window.workflow_id) THEN
-            INSERT INTO awa.workflow_chores (workflow_id, action)
-            SELECT p_window.workflow_id, 'regain'
-             WHERE NOT EXISTS (SELECT FROM awa.workflow_chores chore
-                                WHERE chore.workflow_id = p_window.workflow_id
-                                  AND chore.action = 'regain' FOR SHARE SKIP LOCKED);
-            RETURN true;
-        END IF;
+        next_ids := awa.covered_children(p_window.workflow_id, next_ids);
+        IF next_ids = '{}' THEN RETURN true; END IF;
         RETURN awa.admit_children(p_window, next_ids) = cardinality(next_ids)
            AND cardinality(next_ids) < admitted_max;
     END IF;

@@ -207,7 +207,8 @@ BEGIN
           FROM awa.deferred_jobs d
          WHERE d.job_id = ANY (p_ids)
            AND (awa.keeps_key(d.metadata, d.attempt) AND NOT d.metadata ? '_awa_sequential'
-                AND d.concurrency_key IS NOT NULL AND d.state <> 'available') IS TRUE
+                AND d.concurrency_key IS NOT NULL AND d.state <> 'available'
+                AND NOT awa.awaits_turn(d.parent_step, d.run_at)) IS TRUE
          ORDER BY d.job_id
     LOOP
         EXIT WHEN awa.admissions_so_far() >= awa.admissions_max();
