@@ -193,18 +193,6 @@ async def test_circle_that_ends_by_itself_is_left_alone(bank, way_out):
 
 
 @pytest.mark.usefixtures("_no_leader")
-async def test_circle_that_an_operator_is_ending_is_left_alone(bank, connect):
-    first, second = await bank.begin("ab", "ba")
-    await bank.proceed([first, second])
-    operator = await connect()
-    async with operator.transaction():
-        await bank.client.cancel(first, connection=operator)
-        assert await break_deadlocks(bank.shop.conn) == (0, None)
-    await drain(bank.client)
-    assert await bank.shop.state(second) == "completed"
-
-
-@pytest.mark.usefixtures("_no_leader")
 async def test_circle_is_found_among_more_keys_than_a_page_has(bank, monkeypatch):
     monkeypatch.setattr(deadlocks, "PAGE_MAX_KEYS", 1)
     ids = await bank.begin("ab", "bc", "xy", "yz", "zx")

@@ -125,24 +125,6 @@ async def test_wait_for_the_key_of_a_failed_workflow_is_named(shop):
     assert named == [first]
 
 
-async def test_borrowed_permit_is_not_freed_beside_an_open_retry(shop, connect):
-    document = Document(shop, "child")
-    first, retry = await document.end_first("retry of the child")
-    (child,) = await shop.ids("write")
-    await retry()
-    await shop.conn.execute(
-        "SELECT awa.cancel_many(ids, lanes, seqs, slots, NULL) FROM awa.lock_waiting_set(%s)",
-        [[child]],
-    )
-    operator = await connect()
-
-    async with operator.transaction():
-        await operator.execute("SELECT awa.retry_jobs(%s)", [[child]])
-        await shop.lead()
-
-    assert await rows(shop.conn, "SELECT job_id FROM awa.awaited_handlers") == [{"job_id": first}]
-
-
 @pytest.mark.parametrize("is_nested", [False, True])
 @pytest.mark.parametrize("retried", ["index", "write"])
 async def test_child_that_halts_the_holder_of_the_key_does_not_wait_for_it(

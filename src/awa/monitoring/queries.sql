@@ -38,7 +38,7 @@ SELECT f.kind, count(*) AS jobs, (array_agg(f.job_id ORDER BY f.finalized_at DES
          WHERE e.state = 'failed' AND e.errors @> '[{"lost_follow_ups": true}]'
            AND e.finalized_at > now() - make_interval(secs => %(window_s)s)
          ORDER BY e.finalized_at DESC LIMIT %(max_rows)s) f
- -- An earlier failure doesn't count. A job that waited for a callback has two errors of its attempt.
+ -- An earlier failure doesn't count. An attempt that waited for a callback has two errors.
  WHERE f.errors -> -1 ? 'lost_follow_ups'
     OR f.errors -> -2 @> jsonb_build_object('kind', 'LostFollowUps', 'attempt', f.attempt)
  GROUP BY f.kind ORDER BY f.kind

@@ -6,8 +6,8 @@ SELECT ARRAY(SELECT parked.key FROM awa.parked_keys(%(after)s::text, %(limit)s::
 
 
 -- name: key_holders
--- Returns the holders of the given keys that may be waiting for children, and the limit of the first
--- job that waits for each key. A key without such a holder has no row.
+-- Returns the holders of the given keys that may be waiting for children, and the limit of the
+-- first job that waits for each key. A key without such a holder has no row.
 -- index: deferred_jobs (concurrency_key, priority, job_id) and primary key; finished_jobs primary
 --        key; the indexes of awa.key_holders
 -- bound: the permits of the given keys

@@ -141,7 +141,8 @@ WITH unread AS (
     SELECT DISTINCT a.job_id
       FROM (SELECT c.workflow_id FROM (SELECT * FROM awa.workflow_chores x
                                         ORDER BY x.due_at LIMIT %(max_rows)s) c
-             WHERE c.action = 'regain' AND c.added_at < now() - make_interval(secs => %(key_wait_s)s)
+             WHERE c.action = 'regain'
+               AND c.added_at < now() - make_interval(secs => %(key_wait_s)s)
              LIMIT %(max_waiting)s) c, awa.ancestors_without_key(c.workflow_id) a
      WHERE a.state = 'failed' AND NOT a.is_kept
 ), latest_rejections AS (

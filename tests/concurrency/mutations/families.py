@@ -2,6 +2,7 @@
 
 from tests.concurrency import test_compensation_races as races
 from tests.concurrency import test_family_races as family_races
+from tests.concurrency import test_key_races as key_races
 from tests.concurrency.mutations.base import Mutation
 from tests.concurrency.stage import Rewrite
 
@@ -130,5 +131,21 @@ MUTATIONS = (
             ),
         ),
         races.test_signals_that_come_while_a_workflow_continues_are_received_once,
+    ),
+    Mutation(
+        "the retry of a child locks the permit that its workflow has borrowed",
+        (
+            Rewrite(
+                "workflows/regain_keys",
+                "'release'\n                FOR SHARE SKIP LOCKED",
+                "'release'",
+            ),
+        ),
+        key_races.test_borrowed_permit_is_not_freed_beside_an_open_retry,
+    ),
+    Mutation(
+        "a circle is only broken while all of its jobs still wait",
+        (Rewrite("workflows/key_waits", "@> (p_ids || p_members)", "@> p_ids"),),
+        key_races.test_circle_that_an_operator_is_ending_is_left_alone,
     ),
 )

@@ -43,8 +43,8 @@ SELECT c.reason, c.cause, c.error, c.keys, c.job_id, c.failures, c.kinds, c.queu
 
 
 -- name: keys_awaiting_signals
--- Returns, by kind and signals, the workflows that wait for a signal while jobs have waited long for
--- their keys, with the oldest of these workflows and a job behind it.
+-- Returns, by kind and signals, the workflows that wait for a signal while jobs have waited long
+-- for their keys, with the oldest of these workflows and a job behind it.
 -- index: the indexes of awa.parked_keys and awa.signals_holding_key
 -- bound: keys_max keys, of which late_max are examined; ids_max jobs and holders for each key
 -- params: keys_max, late_max, ids_max, wait_s, max_rows

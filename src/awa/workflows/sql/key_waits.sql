@@ -35,8 +35,8 @@ BEGIN
      ORDER BY workflow.job_id;
 END $$;
 
--- Fails parked jobs that are part of a circle of keys, and returns how many. It changes nothing if a
--- job of the circle is locked, or has stopped waiting since the caller's transaction began.
+-- Fails parked jobs that are part of a circle of keys, and returns how many. It changes nothing if
+-- a job of the circle is locked, or has stopped waiting since the caller's transaction began.
 -- moves: available (parked) -> failed
 -- index: deferred_jobs primary key; the indexes of awa.apply_changes and awa.owe_follow_ups
 -- bound: the given rows
@@ -52,7 +52,6 @@ DECLARE
     letters bigint[];
 BEGIN
     PERFORM awa.require_read_committed();
-    PERFORM awa.pause_point('deadlock.before_locks');
     unchanged := ARRAY(
         SELECT member.job_id FROM awa.deferred_jobs member
          WHERE member.job_id = ANY (p_ids || p_members)
@@ -72,6 +71,7 @@ BEGIN
     PERFORM awa.owe_follow_ups(ARRAY(
         SELECT failed.job_id FROM awa.finished_jobs failed
          WHERE failed.job_id = ANY (p_ids)
-           AND EXISTS (SELECT FROM awa.runtimes worker WHERE failed.kind = ANY (worker.on_failed))));
+           AND EXISTS (SELECT FROM awa.runtimes worker
+                        WHERE failed.kind = ANY (worker.on_failed))));
     RETURN cardinality(p_ids);
 END $$;

@@ -20,7 +20,7 @@ $$;
 -- index: workflow_chores (workflow_id, step_id); finished_jobs, deferred_jobs and
 --        concurrency_admissions primary keys
 -- bound: the given rows, and the permits of their keys
--- A sequential workflow that was waiting has its turn instead, in the row that it is about to leave.
+-- A sequential workflow that was waiting has its turn instead, in the row that it is leaving.
 CREATE OR REPLACE FUNCTION awa.outlast_children(p_workflows bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
@@ -81,7 +81,8 @@ BEGIN
     DELETE FROM awa.workflow_chores chore
      WHERE chore.id = ANY (p_chores) AND (chore.workflow_id IN (SELECT unnest(workflows))) IS TRUE;
     UPDATE awa.workflow_chores chore
-       SET due_at = clock_timestamp() + least(interval '0.1 s' + (now() - chore.added_at) / 10, '2 s')
+       SET due_at = clock_timestamp()
+                    + least(interval '0.1 s' + (now() - chore.added_at) / 10, '2 s')
      WHERE chore.id = ANY (p_chores);
     WITH admitted AS (
         INSERT INTO awa.concurrency_admissions (key, place, job_id)

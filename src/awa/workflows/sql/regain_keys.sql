@@ -3,7 +3,7 @@
 -- wait in a window (windows.sql) with a place for each, and the chore `regain` checks the key.
 --
 -- A workflow that waits again queues for its key like any other job. One that stays failed can't
--- queue. It borrows a free permit, and keeps it as a cancelled workflow does (outlast_handlers.sql).
+-- queue. It borrows a free permit, and keeps it like a cancelled one (outlast_handlers.sql).
 --
 -- A job that holds up another key doesn't wait, and neither do its descendants. The workflow that
 -- has the missing key could be waiting for them.
@@ -98,7 +98,7 @@ BEGIN
     RETURN true;
 END $$;
 
--- Gives a window to the steps of children that are about to be revived without their ancestors' keys.
+-- Gives a window to the steps of children that are revived without their ancestors' keys.
 -- index: workflow_steps and workflow_windows primary keys; the indexes of awa.regain_keys
 -- bound: the given rows, and their ancestors
 -- params: the changes of awa.revive_jobs
@@ -146,11 +146,11 @@ BEGIN
                              THEN awa.holds_up_key(child.job_id, child.concurrency_key) END);
 END $$;
 
--- Has the windows of these locked `regain` chores filled. Ends the chores whose workflows have their
--- keys or no longer need them, and returns how many. The others are checked again later.
+-- Has the windows of these locked `regain` chores filled. Ends the chores whose workflows have
+-- their keys or no longer need them, and returns how many. The others are checked again later.
 -- index: workflow_chores primary key; the indexes of awa.regain_keys and awa.has_open_children
 -- bound: the given rows, and their ancestors
--- The pause can be long, because a workflow that gets its key fills its windows when it waits again.
+-- The pause can be long, because a workflow that gets its key fills its windows when it waits.
 CREATE OR REPLACE FUNCTION awa.check_regained_keys(p_chores bigint[]) RETURNS int
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
@@ -164,7 +164,8 @@ BEGIN
     SELECT chore.workflow_id FROM awa.workflow_chores chore WHERE chore.id = ANY (p_chores);
     DELETE FROM awa.workflow_chores chore WHERE chore.id = ANY (ended);
     UPDATE awa.workflow_chores chore
-       SET due_at = clock_timestamp() + least(interval '0.5 s' + (now() - chore.added_at) / 4, '30 s')
+       SET due_at = clock_timestamp()
+                    + least(interval '0.5 s' + (now() - chore.added_at) / 4, '30 s')
      WHERE chore.id = ANY (p_chores);
     RETURN cardinality(ended);
 END $$;
