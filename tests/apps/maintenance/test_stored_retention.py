@@ -181,3 +181,13 @@ async def test_worker_stores_its_retention_when_it_starts(database_url, conn):
             await client.start(["default"], roles=["worker"])
             await client.shutdown()
         assert await kept_s(conn, "completed") == 365 * DAY_S
+
+
+@pytest.mark.parametrize(("hours", "is_named"), [(1, True), (2_000, False)])
+async def test_process_that_joins_a_shorter_period_than_the_default_is_named(conn, hours, is_named):
+    await start(conn, app="crawler", failed_retention_hours=hours)
+    assert await disputes(conn) == []
+    await start(conn)
+    assert ["shorter than its default" in detail for detail in await disputes(conn)] == [
+        True
+    ] * is_named

@@ -1,7 +1,9 @@
 -- name: disputed_retention
 -- Returns the periods that a live process wants shorter than they are, each with that process and
--- with one that is in its way. That is null if no live process has maintenance.
+-- with one that is in its way. That is null if no live process has maintenance. A period that is
+-- shorter than its default counts too, while a live process with maintenance doesn't set it.
 -- index: as awa.retention_requests
+-- params: defaults (the seconds of each period)
 WITH requests AS MATERIALIZED (
     SELECT * FROM awa.retention_requests()
 )
@@ -12,9 +14,12 @@ SELECT DISTINCT ON (shorter.period)
   FROM requests shorter
   LEFT JOIN requests other
     ON other.period = shorter.period AND (other.keep_s <= shorter.keep_s) IS NOT TRUE
- WHERE shorter.is_alive AND shorter.keep_s < awa.retention_s(shorter.period)
-   -- Otherwise, the leader is about to shorten the period.
-   AND (other.period IS NOT NULL
-        OR NOT EXISTS (SELECT FROM requests r WHERE r.is_alive AND r.has_maintenance))
+ WHERE shorter.is_alive AND CASE
+       WHEN shorter.keep_s < awa.retention_s(shorter.period)
+       -- Otherwise, the leader is about to shorten the period.
+       THEN other.period IS NOT NULL
+            OR NOT EXISTS (SELECT FROM requests r WHERE r.is_alive AND r.has_maintenance)
+       ELSE other.is_alive AND other.keep_s IS NULL
+            AND shorter.keep_s < (%(defaults)s::jsonb -> shorter.period)::float8 END
  ORDER BY shorter.period, shorter.keep_s, other.is_alive DESC, other.keep_s DESC, shorter.example,
           other.example

@@ -2,32 +2,45 @@
 
 from collections.abc import Iterator
 
+from psycopg.types.json import Jsonb
+
 from awa.core.checks import APP_DEFAULT
 from awa.core.db.reading import Query
 from awa.core.db.run import Row
-from awa.core.engine.maintaining.retention import variable
+from awa.core.engine.maintaining.retention import SETTINGS, variable
+from awa.core.settings import Settings
 from awa.core.units.formatting import format_span
 from awa.monitoring.findings import Finding, Severity
 
 
 def query() -> Query[list[Row]]:
     """Return the query for `about_disputes`."""
-    return Query("diagnosing/disputed_retention", {}, list)
+    settings = Settings()
+    defaults = {
+        period: getattr(settings, name) * unit_s for period, (name, unit_s) in SETTINGS.items()
+    }
+    return Query("diagnosing/disputed_retention", {"defaults": Jsonb(defaults)}, list)
 
 
 def about_disputes(disputes: list[Row]) -> Iterator[Finding]:
-    """Report each period that a process sets to less than is in force."""
+    """Report each period that a process sets to less than the others expect."""
     for row in disputes:
         name = variable(row["period"])
         process = _process(row["example"], row["app"])
+        keep = format_span(row["keep_s"])
+        if row["keep_s"] < row["in_force_s"]:
+            detail = f"stays at {format_span(row['in_force_s'])}, although {process} sets {keep}:"
+            otherwise = "remove the shorter value"
+        else:
+            detail = f"is shorter than its default, because {process} sets {keep}. But"
+            otherwise = "set the longer period in any of them"
         yield Finding(
             "retention_disputed",
             Severity.WARNING,
             f"The processes disagree about {name}",
-            f"The period stays at {format_span(row['in_force_s'])}, although {process} sets "
-            f"{format_span(row['keep_s'])}: {_obstacle(row)}.",
+            f"The period {detail} {_obstacle(row)}.",
             "The period applies to all applications in this database. To shorten it, set the same "
-            "value in every process with maintenance. Otherwise remove the shorter value.",
+            f"value in every process with maintenance. Otherwise {otherwise}.",
             subject=name,
         )
 
