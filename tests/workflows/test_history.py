@@ -106,3 +106,9 @@ async def test_errors_of_children_hide_the_secrets_of_their_workflow(shop, show,
     page = await console.get(f"/jobs/{job.id}")
     for text in (await show(job.id), await show(job.id, "--json"), page.response.text):
         assert ("declined" in text, "hunter2" in text) == (True, False)
+
+
+async def test_workflow_that_waits_for_its_key_names_the_holder(shop, show):
+    keyed = shop.order.options(concurrency_key="document")
+    first, second = await shop.started(keyed, 1), await shop.started(keyed, 1)
+    assert_in_order(await show(second), [f"its concurrency key is held by the job {first}"])

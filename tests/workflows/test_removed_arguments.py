@@ -6,8 +6,12 @@ from datetime import UTC, datetime
 import pytest
 
 import awa
+from awa.batch.previewing.preview import preview
 from awa.core.engine.inserting.task_keys import publish_keys
+from awa.core.query.redaction.masking import hidden_in_output
+from awa.jobs import read
 from awa.testing import drain
+from awa.workflows.checking import check
 from tests.workflows.shop import open_shop
 
 
@@ -129,3 +133,26 @@ async def test_child_and_next_round_record_their_own_defaults(client, former):
     await drain(former, "default")
     await drain(client)
     assert (await client.get_job(job.id)).state == "completed"
+
+
+async def test_preview_shows_the_arguments_of_an_open_workflow_after_the_removal(shop, start):
+    await start(verbose=True)
+    shown = await preview(shop.conn, "edit_args", {"kind": "approve"}, {"remove": ["verbose"]})
+    (job,) = shown["sample"]
+    assert job["new_args"].keys() == job["args"].keys() - {"verbose"}
+
+
+@pytest.mark.parametrize(("arguments", "unfit"), [({}, 0), ({"verbose": True}, 1)])
+async def test_check_refuses_code_that_lacks_a_passed_argument(shop, start, arguments, unfit):
+    ids, report = [await start(**arguments)], check.Report()
+    async for _ in check.check(shop.client.connection, shop.client.tasks, ids, report):
+        pass
+    assert (report.checked, report.unfit) == (1, unfit)
+
+
+async def test_history_does_not_blame_an_argument_for_ordinary_waits(shop, start, former):
+    job_id = await start(verbose=True)
+    assert await state_after_approval(shop, job_id) == "scheduled"
+    events = (await read.detail(shop.conn, job_id, mask=hidden_in_output.get()))["events"]
+    ends = [event["what"] for event in events if event["what"] in ("snoozed", "returned")]
+    assert ends == ["snoozed", "returned"]

@@ -101,9 +101,12 @@ def events(
     errors = [error for error in job["errors"] if isinstance(error, dict)]
     unlisted = errors.copy()  # the events below remove the errors that they show
     around = zip([None, *lane_entries], lane_entries, [*lane_entries[1:], None], strict=False)
+    is_workflow = WORKFLOW_KEY in job["metadata"]
+    # An error can explain several snoozes, but those of a workflow are mostly its own waits.
+    shared = [] if is_workflow else errors
     for before, entry, after in around:
-        happened = list(_of_lane_entry(entry, errors, unlisted, before, after))
-        if WORKFLOW_KEY in job["metadata"] and happened and happened[-1]["what"] == "snoozed":
+        happened = list(_of_lane_entry(entry, shared, unlisted, before, after))
+        if is_workflow and happened and happened[-1]["what"] == "snoozed":
             happened[-1]["text"] = "Started to wait"
             if before is not None:  # a workflow replays after each wait, which its steps show
                 happened.clear()
@@ -204,7 +207,7 @@ def _attempt_end(
     if outcome == "snoozed":
         # Repeated returns by workers that don't know the kind share one error.
         cause = error or _last_failure(errors, attempt)
-        if is_of_unknown_kind(cause):
+        if is_of_unknown_kind(cause) and not _is_after(cause, entry["closed_at"] + _CLOCK_SLACK):
             return "returned", _why_returned(cause), error if cause.get("counts") is False else None
         if error and error.get("counts") is False:
             return "attempt_failed", f"Attempt {attempt} lost its worker", error
@@ -263,7 +266,10 @@ def _of_errors(unlisted: Sequence[Row]) -> Iterator[Event]:
         elif is_of_unknown_kind(error):
             event_type, text = "returned", _why_returned(error)
         else:
-            event_type, text = "attempt_failed", f"Attempt {attempt} failed"
+            event_type, text = (
+                "attempt_failed",
+                f"Attempt {attempt} failed" if attempt else "Failed",
+            )
         yield event_at(at, event_type, text, attempt=attempt, **_error_fields(error))
 
 

@@ -244,7 +244,7 @@ def _child_event(stored: Mapping[str, Any]) -> ChildEvent:
     elif stored["kind"] in ("Cancelled", "Expired"):
         description = "cancelled"
     else:
-        description = f"attempt {stored['attempt']} failed"
+        description = f"attempt {stored['attempt']} failed" if stored["attempt"] else "failed"
     return {
         "at": datetime.fromisoformat(stored["at"]),
         "job_id": stored["job_id"],

@@ -57,13 +57,14 @@ SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS a
 
 
 -- name: sample_edited
--- As sample, with the arguments after an edit: null if it can't be applied, as to a workflow that
--- has started.
+-- As sample, with the arguments after an edit: null if it can't be applied, as to a workflow whose
+-- journal would no longer fit.
 -- params: the parameters of sample and {new_args}
 SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS args,
        unless_large(k.new_args, 64) AS new_args
-  FROM (SELECT j.*, CASE WHEN j.metadata ? '_awa_awaits' OR (j.metadata ? '_awa_workflow') IS TRUE
-                              AND cardinality(awa.with_journal(ARRAY[j.id])) > 0 THEN NULL
+  FROM (SELECT j.*, CASE WHEN (j.metadata ? '_awa_awaits' OR (j.metadata ? '_awa_workflow') IS TRUE
+                               AND cardinality(awa.with_journal(ARRAY[j.id])) > 0)
+                              AND NOT awa.keeps_journal(j.id, j.kind, j.args, %(edits)s) THEN NULL
                          ELSE {new_args} END AS new_args
           FROM (SELECT j.id, j.kind, j.queue, j.state, j.priority, j.args, j.metadata FROM {jobs} j
                  WHERE {filter} ORDER BY j.id LIMIT %(limit)s) j OFFSET 0) k

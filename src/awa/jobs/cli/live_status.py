@@ -71,17 +71,14 @@ async def read(conn: Connection, job_id: int, *, with_stack: bool) -> JobSituati
 def show(out: Output, job_id: int, state: str, situation: JobSituation) -> None:
     """Write the result of `read`."""
     worker = situation["worker"]
-    wait = situation["wait"]
     stack = situation["stack"]
     if worker:
         runs = "runs" if state == "running" else "ran"
         out.say(f"It {runs} on {worker['host']}, process {worker['pid']}.")
     for sentence in origin.describe(situation["origin"]):
         out.literally(sentence)
-    if obstacle := about_line(job_id, situation):
+    if obstacle := about_obstacle(job_id, situation):
         out.literally(obstacle)
-    elif wait:
-        out.literally(" ".join(_about_wait(wait)))
     if stack is None:
         if state == "running":
             out.say(f"To see its current line: awa job show {job_id} --stack", style="dim")
@@ -94,6 +91,12 @@ def show(out: Output, job_id: int, state: str, situation: JobSituation) -> None:
         for frame in stack["frames"]:
             style = "dim" if frame["library"] else None
             out.literally(f"  {frame['line']}\n    {frame['code']}", style=style)
+
+
+def about_obstacle(job_id: int, situation: JobSituation) -> str | None:
+    """Return what keeps a job from starting: its key, its queue, or the jobs ahead of it."""
+    wait = situation["wait"]
+    return about_line(job_id, situation) or (" ".join(_about_wait(wait)) if wait else None)
 
 
 def about_line(job_id: int, situation: JobSituation) -> str | None:
@@ -111,7 +114,7 @@ def about_line(job_id: int, situation: JobSituation) -> str | None:
     if stopping := line["handler_of"]:
         if stopping == job_id:
             return "Its last attempt has ended, but it can't start again until that handler stops."
-        return f"Its key waits for job {stopping}, whose handler or children outlive its attempt."
+        return f"Its key waits for job {stopping}, whose handler or children are still running."
     if retried := line["retried"]:
         subject = "it" if retried == job_id else f"job {retried}"
         return (

@@ -14,6 +14,7 @@ from awa.core.query.redaction.masking import hidden_in_output
 from awa.core.states import state_in_words
 from awa.core.units.formatting import plural, quantity
 from awa.jobs import read, workflow_history
+from awa.jobs.cli import live_status
 from awa.toolkit.cli.output import Column, Output, short_time
 from awa.toolkit.cli.session import Session, run
 
@@ -45,20 +46,30 @@ def show(
         history = workflow_history.entries(workflow, events)
         if session.out.as_json:
             session.out.json({**workflow, "history": [entry._asdict() for entry in history]})
-        else:
-            _show(session.out, workflow, history)
+            return
+        obstacle = None
+        if workflow["state"] == "available":
+            async with session.connection() as conn:
+                situation = await live_status.read(conn, job_id, with_stack=False)
+            obstacle = live_status.about_obstacle(job_id, situation)
+        _show(session.out, workflow, history, obstacle)
 
     run(context, work)
 
 
 def _show(
-    out: Output, workflow: workflows.WorkflowDetail, history: list[workflow_history.Entry]
+    out: Output,
+    workflow: workflows.WorkflowDetail,
+    history: list[workflow_history.Entry],
+    obstacle: str | None,
 ) -> None:
     steps = quantity(workflow["total_steps"], "step")
     state = state_in_words(workflow["state"])
     out.say(f"Workflow {workflow['id']} ({workflow['kind']}): {state}, {steps}.", style="bold")
     if copies := workflow["copies"]:
         out.say(reruns.describe(copies))
+    if obstacle:
+        out.literally(obstacle)
     if wait := workflow["waits_for"]:
         timer = f"; its next timer ends at {short_time(wait['until'])}" if wait["until"] else ""
         out.say(f"{wait['description']}{timer}.")

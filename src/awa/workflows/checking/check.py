@@ -17,6 +17,7 @@ from awa.core.fleet.gather import Borrow
 from awa.core.job import CURRENT_JOB, job_from_row
 from awa.core.outcome import TerminalError, decision_in
 from awa.core.tasks.task import Task, Tasks
+from awa.core.tasks.unknown_arguments import dropped_names
 from awa.workflows.calls.defaults import keep_arguments
 from awa.workflows.definition import Workflow
 from awa.workflows.journal import MARKERS, OUTCOME, Journal, load_journals
@@ -140,6 +141,12 @@ async def _replay(
 
     try:
         job = stand_in(job_from_row(row | {"args": read_args()}))
+        unknown = dropped_names(task, row["args"], row["metadata"], job.args)
+        if unknown and (task.unknown_args or tasks.unknown_args) != "warn":
+            names = " or ".join(map(repr, unknown))
+            return [
+                Remark("mismatch", detail=f"the code has no argument {names}, so it would wait")
+            ]
         CURRENT_JOB.set(job)
         originals = originals or originals_of(job, journal)
         replay = Replay(

@@ -1,19 +1,13 @@
 """Notice arguments that a job has and its task lacks, as old workers do during a deploy."""
 
-from collections.abc import Callable
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
-
-import orjson
 
 from awa.apps.worker.attempts.attempt import Attempt
 from awa.apps.worker.attempts.unknown_kinds import UnknownArguments
 from awa.core import lazy
-from awa.core.arguments.payload import encode, known_keys_of
-from awa.core.arguments.signature import SHAPE_KEY, Shape
-from awa.core.errors import ValidationError
 from awa.core.logs import Log
 from awa.core.tasks.task import Task, Tasks
+from awa.core.tasks.unknown_arguments import dropped_names, passed_names
 
 if TYPE_CHECKING:
     from awa.core.arguments import field_paths
@@ -30,36 +24,19 @@ def read_known_args[A](attempt: Attempt, task: Task[A], tasks: Tasks) -> A:
     signature = task.signature
     if signature is None and task.args_type is dict:
         return attempt.read_args(task)
+    row = attempt.row
     try:
         args = attempt.read_args(task)
     except Exception as problem:  # an argument may have a new name, or its class may forbid it
-        names = _passed_names(attempt, task)
+        names = passed_names(task, row.args, row.metadata)
         if not names and field_paths.forbidden_keys(problem):  # a default, inside a union
-            names = _unknown_names(task, attempt.row.args, {})
+            names = passed_names(task, row.args, None)
         _wait_or_warn(attempt, task, tasks, names)
         raise
     may_drop = signature is None or signature.may_drop_arguments
-    if may_drop and (names := _dropped_names(attempt, task, args)):
+    if may_drop and (names := dropped_names(task, row.args, row.metadata, args)):
         _wait_or_warn(attempt, task, tasks, names)
     return args
-
-
-def _passed_names(attempt: Attempt, task: Task[Any]) -> list[str]:
-    """Return the unknown arguments that somebody has passed."""
-    metadata = attempt.row.metadata
-    shape = metadata.get(SHAPE_KEY) if isinstance(metadata, dict) else None
-    return _unknown_names(task, attempt.row.args, shape if isinstance(shape, dict) else {})
-
-
-def _dropped_names[A](attempt: Attempt, task: Task[A], args: A) -> list[str]:
-    """Return the arguments that the caller has passed, and that reading them has dropped."""
-    names = _passed_names(attempt, task)
-    if names and (task.signature is not None or not isinstance(args, dict)):
-        # A serializer or `__post_init__` may add keys that the class itself never reads.
-        write: Callable[[Any], bytes] = encode if task.signature is None else task.signature.write
-        with suppress(ValidationError, ValueError):  # then they all count as dropped
-            return sorted({*names}.difference(_unknown_names(task, write(args), {})))
-    return names
 
 
 def _wait_or_warn(attempt: Attempt, task: Task[Any], tasks: Tasks, names: list[str]) -> None:
@@ -74,14 +51,3 @@ def _wait_or_warn(attempt: Attempt, task: Task[Any], tasks: Tasks, names: list[s
             log.warning(message, task.kind, name, attempt.row.job_id, consequence)
     if waits and names:
         raise UnknownArguments(task.kind, names) from None
-
-
-def _unknown_names(task: Task[Any], text: bytes | str, shape: Shape) -> list[str]:
-    known = known_keys_of(task.args_type) if task.signature is None else task.signature.known_keys
-    if known is None:
-        return []
-    try:
-        stored = orjson.loads(text)
-    except ValueError:  # reading the arguments reports it
-        return []
-    return known.unknown(stored, shape.get("details"), shape.get("filled"))
