@@ -177,7 +177,7 @@ async def test_imported_copy_was_never_interrupted(client, conn, export, seen, *
     file = str(tmp_path / "jobs.ndjson")
     for words in ("job", "export", "kind:export", "--output", file), ("enqueue", "--file", file):
         assert (await asyncio.to_thread(awa, *words)).code == 0
-    stored = await conn.execute("SELECT metadata = '{}' FROM awa.jobs ORDER BY id")
+    stored = await conn.execute("SELECT metadata - '_awa_call' = '{}' FROM awa.jobs ORDER BY id")
     assert await stored.fetchall() == [(False,), (True,)]
 
 
