@@ -357,12 +357,16 @@ async def test_suspended_coroutine_in_a_traceback_continues(client: awa.AsyncCli
 
 
 async def test_long_workflow_frees_each_failed_step_as_it_goes(client: awa.AsyncClient) -> None:
-    @client.workflow
+    async def count_after_cleanup() -> int:
+        await eventually(lambda: len(Document.alive) <= 1)  # other threads free them
+        return len(Document.alive)
+
+    @client.workflow(max_attempts=1)
     async def flow() -> int:
         for _ in range(10):
             with suppress(awa.StepFailed):
                 await awa.step.options(max_attempts=1)(fail_or_count, "fail")
-        return await awa.step(fail_or_count, "count")
+        return await awa.step(count_after_cleanup)
 
     # asyncio's threads keep an error a moment longer.
     asyncio.get_running_loop().set_default_executor(HandlerExecutor())
