@@ -21,10 +21,10 @@ from uuid import UUID, uuid4
 
 import psycopg
 
-from awa.batch.records import read
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.request.records import read
+from awa.batch.run.runner import Runner
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from awa.core.db.pool import connection, make_pool
 from awa.core.engine.maintaining import leases
 from awa.core.settings import Settings

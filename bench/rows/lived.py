@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any
 from uuid import UUID
 
-from awa.batch.previewing.preview import preview
+from awa.batch.preview.preview import preview
 from awa.core.db.run import Connection
 from awa.jobs import read as read_jobs
 from bench.figures import in_turns, median

@@ -23,9 +23,9 @@ import awa
 from awa.apps.commands.main import app
 from awa.apps.maintenance.maintenance import maintenance_tasks
 from awa.apps.server.app import create_app
-from awa.batch.consequences.change import cases_of
 from awa.batch.kinds import KINDS, Undo
 from awa.batch.kinds.effects import Effect
+from awa.batch.request.consequences.change import cases_of
 from awa.core.query.ties import TIES
 from awa.core.settings import variables_of
 from awa.rules.defining.actions import ACTIONS

@@ -64,9 +64,9 @@ if TYPE_CHECKING:
     from awa.apps.fleet.fleet import Fleet
     from awa.apps.node import Node
     from awa.batch.operation import OperationState
+    from awa.batch.request.plan import PlanExpired
     from awa.batch.rows import BulkPreview, Operation
-    from awa.batch.selecting.plan import PlanExpired
-    from awa.batch.submitting.drift import PlanDrifted
+    from awa.batch.submit.drift import PlanDrifted
     from awa.core.callback import CallbackFailed, CallbackRetried, CallbackTimedOut, CallbackToken
     from awa.core.context import before_enqueue
     from awa.core.fleet.placement import KeyMoved
@@ -110,8 +110,8 @@ else:
             "awa.apps.node": ["Node"],
             "awa.batch.operation": ["OperationState"],
             "awa.batch.rows": ["BulkPreview", "Operation"],
-            "awa.batch.selecting.plan": ["PlanExpired"],
-            "awa.batch.submitting.drift": ["PlanDrifted"],
+            "awa.batch.request.plan": ["PlanExpired"],
+            "awa.batch.submit.drift": ["PlanDrifted"],
             "awa.core.callback": [
                 "CallbackFailed",
                 "CallbackRetried",

@@ -6,7 +6,7 @@ from contextlib import nullcontext
 import pytest
 from psycopg import AsyncConnection
 
-from awa.batch.running.runner import Runner
+from awa.batch.run.runner import Runner
 from awa.core.db.pool import Pool
 from awa.toolkit.cli import output
 from tests.batch.kit import Conn, new_runner

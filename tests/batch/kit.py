@@ -11,10 +11,10 @@ import orjson
 from psycopg import AsyncConnection
 from psycopg.rows import dict_row
 
-from awa.batch.records import read as batch
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.request.records import read as batch
+from awa.batch.run.runner import Runner
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from awa.core.db.pool import Pool, make_pool
 from awa.core.engine.inserting.enqueue import enqueue_many
 from awa.core.engine.maintaining import leases

@@ -2,9 +2,9 @@
 
 from datetime import UTC, datetime, timedelta
 
-from awa.batch.previewing.preview import preview
-from awa.batch.records import read as batch
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.request.records import read as batch
+from awa.batch.submit.submit import submit
 from tests.batch.kit import WORK, check_sums, run_to_end
 
 LIMIT = ("set_max_attempts", WORK, {"max_attempts": 3})

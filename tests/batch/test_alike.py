@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from awa.batch.running import chunk
-from awa.batch.running.runner import Runner
+from awa.batch.run import chunk
+from awa.batch.run.runner import Runner
 from awa.queues import service as queues
 from tests.batch.kit import (
     Conn,

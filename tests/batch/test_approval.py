@@ -13,13 +13,13 @@ from psycopg.conninfo import make_conninfo
 
 import awa
 from awa.batch import service
-from awa.batch.gates import approval
 from awa.batch.kinds import KINDS
 from awa.batch.operation import operation_from_row
-from awa.batch.records import read
-from awa.batch.running import steps
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.request import approval
+from awa.batch.request.records import read
+from awa.batch.run import steps
+from awa.batch.run.runner import Runner
+from awa.batch.submit.submit import submit
 from awa.core.db.pool import Pool
 from awa.monitoring.diagnosing.diagnosis import examine
 from tests.batch.kit import Conn, Row, add_jobs, jobs_by, lead, run_to_end, value

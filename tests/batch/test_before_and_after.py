@@ -8,9 +8,9 @@ import pytest
 import awa as library
 from awa.batch import KINDS, consequences_of_job
 from awa.batch.kinds.effects import Effect
-from awa.batch.previewing.outline import outline
-from awa.batch.previewing.preview import preview
-from awa.batch.undoing.undo import preview_undo
+from awa.batch.preview.outline import outline
+from awa.batch.preview.preview import preview
+from awa.batch.submit.undo import preview_undo
 from awa.core.query.searching import search
 from awa.toolkit.cli import output
 from tests.batch.kit import a_runtime, add_jobs, operate

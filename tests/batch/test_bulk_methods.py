@@ -15,7 +15,7 @@ from awa.batch.client.bulk import template
 from awa.batch.kinds import KINDS
 from awa.batch.operation import SubmitOptions
 from awa.batch.pages import python_code
-from awa.batch.selecting import plan
+from awa.batch.request import plan
 from tests.fixtures.refusals import fields
 
 

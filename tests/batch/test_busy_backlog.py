@@ -2,9 +2,9 @@
 
 import pytest
 
-from awa.batch.previewing.preview import preview
-from awa.batch.submitting.drift import PlanDrifted
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.submit.drift import PlanDrifted
+from awa.batch.submit.submit import submit
 from tests.batch.kit import add_jobs, check_sums, operate, promote, run_to_end
 
 BUSY, SLOW = {"queue": "default"}, {"queue": "slow"}

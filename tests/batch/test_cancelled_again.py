@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 import awa
-from awa.batch.submitting.submit import submit
+from awa.batch.submit.submit import submit
 from awa.jobs.change import retry_job
 from tests.batch.kit import WORK, jobs_by, operate, rows, run_to_end, undone
 from tests.batch.undoing import undo

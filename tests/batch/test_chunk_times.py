@@ -1,9 +1,9 @@
 """An operation records the time of each chunk, and sums of several chunks when there are many."""
 
 from awa.batch.operation import chunk_times
-from awa.batch.records import read as batch
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.request.records import read as batch
+from awa.batch.run.runner import Runner
+from awa.batch.submit.submit import submit
 from tests.batch.kit import Conn, add_jobs, operate, value
 
 MANY = """

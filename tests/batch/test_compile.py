@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 from psycopg import sql
 
-from awa.batch.controlling import control as batch_control
-from awa.batch.previewing.preview import preview
-from awa.batch.records import read as batch
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.request.records import read as batch
+from awa.batch.run.runner import Runner
+from awa.batch.submit import control as batch_control
+from awa.batch.submit.submit import submit
 from awa.core.db import run
 from awa.core.query.fields import FIELDS
 from awa.core.query.filter import NOT_IN_EXCLUSIONS, JobFilter
@@ -118,9 +118,7 @@ CASES += [
 async def selected(conn: Conn, relation: str, job_filter: dict[str, Any]) -> list[int]:
     """Return the ids that the compiled filter selects from a relation."""
     predicate = compile_filter(JobFilter.parse(job_filter))
-    statement = run.statement("selecting/sample").format(
-        filter=predicate.sql, jobs=sql.SQL(relation)
-    )
+    statement = run.statement("request/sample").format(filter=predicate.sql, jobs=sql.SQL(relation))
     selected_rows = await run.rows_of(conn, statement, predicate.params | {"limit": 1000})
     return [row["id"] for row in selected_rows]
 
@@ -148,7 +146,7 @@ async def rechecked(conn: Conn, job_filter: dict[str, Any], ids: list[int]) -> l
         " NULL::int AS lane_id, NULL::bigint AS lane_seq, NULL::smallint AS slot, NULL::smallint "
         "AS attempt FROM jobs_to_change"
     )
-    statement = run.statement("running/change").format(
+    statement = run.statement("run/change").format(
         filter=predicate.sql,
         kind_filter=sql.SQL("true"),
         skip_reason=sql.SQL("NULL::text"),
@@ -157,7 +155,7 @@ async def rechecked(conn: Conn, job_filter: dict[str, Any], ids: list[int]) -> l
         whole_jobs=sql.SQL("locked_jobs"),
         apply=apply,
         jobs=sql.SQL("locked_job_summaries" if predicate.asks_for_places_only else "locked_jobs"),
-        alike=run.statement("running/none_alike"),
+        alike=run.statement("run/none_alike"),
     )
     submitted = await submit(conn, "set_priority", job_filter, {"priority": 1}, allow_all=True)
     add = (
@@ -175,7 +173,7 @@ async def rechecked(conn: Conn, job_filter: dict[str, Any], ids: list[int]) -> l
     }
     async with conn.transaction(force_rollback=True):
         await conn.execute(add, [submitted["id"], ids])
-        await run.row(conn, "running/pick", params | {"rows": 100, "walk": 100})
+        await run.row(conn, "run/pick", params | {"rows": 100, "walk": 100})
         await run.rows_of(conn, statement, params | predicate.params)
         items, _ = await batch.items_page(conn, submitted["id"], outcome="processed")
     await batch_control.cancel(conn, submitted["id"])

@@ -7,9 +7,9 @@ import pytest
 
 import awa
 from awa.batch import service
-from awa.batch.previewing.preview import preview
-from awa.batch.records import read
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.request.records import read
+from awa.batch.submit.submit import submit
 from tests.batch.kit import add_jobs, add_scheduled, check_sums, operate, run_to_end, value
 
 MAIL = {"queue": "mail"}

@@ -4,9 +4,9 @@ import pytest
 from psycopg.errors import InvalidParameterValue
 from psycopg.types.json import Jsonb
 
-from awa.batch.previewing.preview import preview
-from awa.batch.selecting.footprint import Footprint
-from awa.batch.selecting.plan import ParsedOperation
+from awa.batch.preview.preview import preview
+from awa.batch.request.footprint import Footprint
+from awa.batch.request.plan import ParsedOperation
 from awa.core.errors import Forbidden, ValidationError
 from awa.core.query.filter import JobFilter
 from awa.core.query.redaction.masking import DEFAULT_MASK, MASKED, Mask, masking

@@ -7,10 +7,10 @@ import pytest
 
 import awa
 from awa.batch import service
-from awa.batch.continuing.continuation import preview_continuation, submit_continuation
-from awa.batch.previewing.preview import preview
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing import undo as undoing
+from awa.batch.preview.preview import preview
+from awa.batch.submit import undo as undoing
+from awa.batch.submit.continuation import preview_continuation, submit_continuation
+from awa.batch.submit.submit import submit
 from awa.toolkit.cli.output import Output
 from tests.batch.kit import (
     WORK,

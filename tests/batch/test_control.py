@@ -2,11 +2,11 @@
 
 import pytest
 
-from awa.batch.controlling import control as batch_control
 from awa.batch.operation import OPERATION_MOVES, OperationState
-from awa.batch.records import read as batch
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.request.records import read as batch
+from awa.batch.run.runner import Runner
+from awa.batch.submit import control as batch_control
+from awa.batch.submit.submit import submit
 from awa.core.db.pool import Pool
 from awa.core.errors import Conflict, NotFound, ValidationError
 from tests.batch.kit import (
@@ -74,8 +74,8 @@ async def test_resumed_scan_lists_no_job_that_was_enqueued_meanwhile(
     conn: Conn, pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Jobs that were already listed are not listed twice."""
-    monkeypatch.setattr("awa.batch.running.step_sizes.PAGE_START_ROWS", 10)
-    monkeypatch.setattr("awa.batch.running.step_sizes.PAGE_AIM", 0.0)  # one page per transaction
+    monkeypatch.setattr("awa.batch.run.step_sizes.PAGE_START_ROWS", 10)
+    monkeypatch.setattr("awa.batch.run.step_sizes.PAGE_AIM", 0.0)  # one page per transaction
     runner = await new_runner(conn, pool)
     await add_scheduled(conn, 30)
     await add_jobs(conn, 30)

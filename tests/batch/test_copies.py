@@ -2,8 +2,9 @@
 
 import pytest
 
-from awa.batch.erasing import last_phase, remains
-from awa.batch.previewing.preview import preview
+from awa.batch.preview.preview import preview
+from awa.batch.request import remains
+from awa.batch.run import erase_last_phase
 from tests.batch.kinds.states import end
 from tests.batch.kit import WORK, add_jobs, operate, value
 from tests.rules import kit as rules
@@ -48,7 +49,7 @@ async def test_rule_holds_only_the_copies(world, conn, runner, family):
 async def test_erasure_names_the_jobs_that_keep_its_data(
     conn, runner, family, monkeypatch, *, erased, copies
 ):
-    monkeypatch.setattr(last_phase, "COPIES_PAGE_JOBS", 1)
+    monkeypatch.setattr(erase_last_phase, "COPIES_PAGE_JOBS", 1)
     ids, names = [family[at] for at in erased], [str(family[at]) for at in copies]
     left = ", ".join(str(job_id) for job_id in family if job_id not in ids)
     warnings = (await preview(conn, "erase", {"ids": ids}, {}))["warnings"]

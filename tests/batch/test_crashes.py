@@ -4,11 +4,11 @@ from typing import Any
 
 import pytest
 
-from awa.batch.controlling import control as batch_control
-from awa.batch.records import read as batch
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.request.records import read as batch
+from awa.batch.run.runner import Runner
+from awa.batch.submit import control as batch_control
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from awa.core.db import run
 from awa.core.db.pool import Pool
 from awa.core.engine.maintaining import leases
@@ -57,14 +57,14 @@ def kill_at(monkeypatch: pytest.MonkeyPatch, statement: str, *, after: bool) -> 
 
 
 STATEMENTS = [
-    "running/next",
+    "run/next",
     "records/transition",
-    "running/begin_scan",
-    "running/scan_deferred",
-    "running/scan_lanes",
-    "running/account_scan",
-    "running/pick",
-    "running/change",
+    "run/begin_scan",
+    "run/scan_deferred",
+    "run/scan_lanes",
+    "run/account_scan",
+    "run/pick",
+    "run/change",
 ]
 
 
@@ -74,7 +74,7 @@ STATEMENTS = [
 async def test_crash_around_any_statement_repeats_no_change(
     conn: Conn, pool: Pool, monkeypatch: pytest.MonkeyPatch, statement: str, after: bool
 ) -> None:
-    monkeypatch.setattr("awa.batch.running.step_sizes.PAGE_AIM", 0.0)  # one page per transaction
+    monkeypatch.setattr("awa.batch.run.step_sizes.PAGE_AIM", 0.0)  # one page per transaction
     await add_jobs(conn, 180)
     await add_scheduled(conn, 40)
     submitted = await submit(conn, "move_queue", {"kind": "work"}, {"queue": "b"})
@@ -119,7 +119,7 @@ async def test_lost_connection_does_not_end_the_operation(
     original = run.together
 
     async def together(on: Conn, asked: Any) -> Any:
-        if "running/pick" in str(asked[0]):
+        if "run/pick" in str(asked[0]):
             asked.insert(1, ("SELECT pg_terminate_backend(pg_backend_pid())", None))
         return await original(on, asked)
 
@@ -194,9 +194,7 @@ async def test_next_runner_finishes_a_cancellation(conn: Conn, pool: Pool) -> No
 
 
 @pytest.mark.parametrize("after", [False, True], ids=["before", "after"])
-@pytest.mark.parametrize(
-    "statement", ["running/begin_scan", "running/scan_undone", "running/change"]
-)
+@pytest.mark.parametrize("statement", ["run/begin_scan", "run/scan_undone", "run/change"])
 async def test_crash_around_any_statement_of_an_undo_repeats_no_change(
     conn: Conn, pool: Pool, monkeypatch: pytest.MonkeyPatch, statement: str, after: bool
 ) -> None:

@@ -6,11 +6,11 @@ import pytest
 from psycopg.types.json import Jsonb
 
 from awa.batch import service
-from awa.batch.continuing.continuation import submit_continuation
-from awa.batch.gates import approval
 from awa.batch.kinds import KINDS
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.request import approval
+from awa.batch.submit.continuation import submit_continuation
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from awa.core.db import run
 from awa.core.engine import confirm
 from awa.monitoring.diagnosing import diagnosis

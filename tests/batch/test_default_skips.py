@@ -4,11 +4,10 @@ import json
 
 import pytest
 
-from awa.batch import wording
-from awa.batch.previewing.preview import preview
-from awa.batch.records import read
-from awa.batch.selecting import consequence_counts
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.request import consequence_counts, wording
+from awa.batch.request.records import read
+from awa.batch.submit.submit import submit
 from tests.batch.kinds.states import add_letters, end, fail
 from tests.batch.kit import (
     WORK,

@@ -6,9 +6,9 @@ from unittest.mock import patch
 import pytest
 
 from awa.batch import Bulk, Result
-from awa.batch.controlling import control
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.run.runner import Runner
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
 from awa.core.db.pool import Pool
 from awa.core.errors import Conflict
 from awa.core.settings import Settings

@@ -5,8 +5,8 @@ from itertools import groupby
 import pytest
 from psycopg import AsyncConnection
 
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.run.runner import Runner
+from awa.batch.submit.submit import submit
 from awa.core.db.migrate import migrate
 from awa.embedded.postgres import Server
 from tests.batch.kit import (
@@ -41,7 +41,7 @@ COMMITS = """
 async def test_every_commit_of_an_operation_waits_for_the_disk(
     conn: Conn, runner: Runner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("awa.batch.running.step_sizes.PAGE_AIM", 0.0)  # one page per transaction
+    monkeypatch.setattr("awa.batch.run.step_sizes.PAGE_AIM", 0.0)  # one page per transaction
     await add_jobs(conn, 150)
     await conn.execute(COMMITS)
     await submit(conn, "set_priority", {"kind": "work"}, {"priority": 1})

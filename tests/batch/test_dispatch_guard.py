@@ -8,13 +8,13 @@ from typing import Any
 import httpx
 import pytest
 
-from awa.batch.controlling import control
-from awa.batch.records import read as batch
-from awa.batch.running import dispatch_guard
-from awa.batch.running.dispatch_guard import DispatchGuard
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.request.records import read as batch
+from awa.batch.run import dispatch_guard
+from awa.batch.run.dispatch_guard import DispatchGuard
+from awa.batch.run.runner import Runner
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from awa.core.settings import Settings
 from awa.monitoring.diagnosing import diagnosis
 from tests.batch.kit import (
@@ -46,7 +46,7 @@ SETTINGS = Settings(guard_wal_mb_per_s=0)
 async def operation(conn: Conn, runner: Runner, monkeypatch: pytest.MonkeyPatch) -> Any:
     """The id of a running operation. Each check is due at once, and holds don't expire."""
     monkeypatch.setattr(dispatch_guard, "CHECK_INTERVAL_S", 0.0)
-    monkeypatch.setattr("awa.batch.running.runner.CHECK_INTERVAL_S", 0.0)
+    monkeypatch.setattr("awa.batch.run.runner.CHECK_INTERVAL_S", 0.0)
     monkeypatch.setattr(dispatch_guard, "HOLD_S", 600.0)
     await add_jobs(conn, 400)
     submitted = await submit(conn, "move_queue", {"queue": "default"}, {"queue": "target"})
@@ -131,7 +131,7 @@ async def test_runner_rests_while_the_server_writes_too_much(
     async def rest(_: asyncio.Event, seconds: float) -> None:
         rests.append(seconds)
 
-    monkeypatch.setattr("awa.batch.running.runner.wait", rest)
+    monkeypatch.setattr("awa.batch.run.runner.wait", rest)
     runner = await new_runner(conn, pool, guard_wal_mb_per_s=1e-6)
     for expected in (0, 1):
         await runner.guarded_step(asyncio.Event())

@@ -9,7 +9,7 @@ from functools import reduce
 
 import pytest
 
-from awa.batch.previewing.preview import preview
+from awa.batch.preview.preview import preview
 from awa.core.errors import Forbidden
 from awa.core.query.filter import JobFilter
 from awa.core.query.paths import keys_at

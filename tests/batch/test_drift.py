@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from awa.batch.selecting.plan import Count
-from awa.batch.submitting.drift import Drift, PlanDrifted, drift_between
+from awa.batch.request.plan import Count
+from awa.batch.submit.drift import Drift, PlanDrifted, drift_between
 
 
 def drift(planned: Count, now: Count, tolerance: int = 0) -> Drift:

@@ -8,12 +8,12 @@ from rich.console import Console
 from awa.batch import service
 from awa.batch.cli.preview import preview_page
 from awa.batch.cli.render import operation_page
-from awa.batch.controlling import approval_decisions
-from awa.batch.gates import trial
-from awa.batch.previewing.preview import preview
-from awa.batch.records import read
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.request import trial
+from awa.batch.request.records import read
+from awa.batch.run.runner import Runner
+from awa.batch.submit import approval_decisions
+from awa.batch.submit.submit import submit
 from awa.core.errors import Forbidden
 from awa.core.query.advising import remarks
 from awa.dead_letters import service as dead_letters

@@ -7,14 +7,14 @@ from datetime import UTC, datetime
 import pytest
 
 from awa.batch import service
-from awa.batch.continuing.continuation import submit_continuation
 from awa.batch.kinds.cancel import Cancel
-from awa.batch.previewing.preview import preview
-from awa.batch.records import remaining
-from awa.batch.running.scan import Scan
-from awa.batch.submitting.drift import PlanDrifted
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import preview_undo, undo
+from awa.batch.preview.preview import preview
+from awa.batch.request.records import remaining
+from awa.batch.run.scan import Scan
+from awa.batch.submit.continuation import submit_continuation
+from awa.batch.submit.drift import PlanDrifted
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import preview_undo, undo
 from awa.core.telemetry.metrics import registry
 from tests.batch.kit import (
     LATER,
@@ -236,7 +236,7 @@ async def test_skip_that_passes_after_the_preview_restores_no_job(conn, runner):
 
 
 async def test_unique_conflicts_do_not_count_towards_the_error_budget(conn, runner, monkeypatch):
-    monkeypatch.setattr("awa.batch.running.steps.ERROR_BUDGET_ITEMS", 1)
+    monkeypatch.setattr("awa.batch.run.steps.ERROR_BUDGET_ITEMS", 1)
     for queue in "ab":
         await add_jobs(conn, 1, queue=queue, unique_opts={"by_queue": True})
     done = await operate(conn, runner, "move_queue", {"queue": "b"}, {"queue": "a"})

@@ -6,9 +6,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from awa.batch.controlling import control
-from awa.batch.records import taken
-from awa.batch.submitting.submit import submit
+from awa.batch.report import taken
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
 from awa.core.query.redaction.masking import Mask, hidden_in_output
 from awa.core.query.searching import search
 from tests.batch.kit import WORK, add_jobs, new_runner, operate, run_to_end, undone, value

@@ -6,8 +6,8 @@ from dataclasses import replace
 import pytest
 
 from awa.batch.kinds import KINDS
-from awa.batch.selecting.footprint import Footprint
-from awa.batch.selecting.plan import ParsedOperation
+from awa.batch.request.footprint import Footprint
+from awa.batch.request.plan import ParsedOperation
 from awa.core.query.fields import FIELDS
 from tests.batch.kinds.states import jobs_in_every_state
 from tests.batch.kit import add_jobs, operate, rows, undone

@@ -2,7 +2,7 @@
 
 import pytest
 
-from awa.batch.previewing.preview import preview
+from awa.batch.preview.preview import preview
 from awa.core.errors import ValidationError
 from awa.dead_letters import service as dead_letters
 from tests.fixtures.engine import World

@@ -5,9 +5,9 @@ import shlex
 
 import pytest
 
-from awa.batch.controlling import control
-from awa.batch.records import held_jobs
-from awa.batch.submitting.submit import submit
+from awa.batch.request.records import held_jobs
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
 from awa.core.engine.maintaining.maintenance_tasks import promote
 from awa.core.errors import TooSlow
 from tests.batch.kit import WORK, add_jobs, add_scheduled, operate, run_to_end, value
@@ -28,8 +28,8 @@ def no_waiting_for_workers(monkeypatch):
     async def confirmed(*_):
         return []
 
-    monkeypatch.setattr("awa.batch.submitting.submit.confirm_rule", confirmed)
-    monkeypatch.setattr("awa.batch.running.steps.confirm_rule", confirmed)
+    monkeypatch.setattr("awa.batch.submit.submit.confirm_rule", confirmed)
+    monkeypatch.setattr("awa.batch.run.steps.confirm_rule", confirmed)
 
 
 @pytest.fixture

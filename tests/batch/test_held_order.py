@@ -2,9 +2,9 @@
 
 import pytest
 
-from awa.batch.controlling import control
-from awa.batch.previewing.preview import preview
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
 from tests.batch.kit import WORK, add_jobs, jobs_by, run_to_end, value
 from tests.batch.ordering import awaited_by, confirmed, delayed, finish, now, stalled
 from tests.fixtures.api import TOKENS

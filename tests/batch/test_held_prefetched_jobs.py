@@ -5,10 +5,10 @@ import asyncio
 import pytest
 
 from awa.batch.cli.preview import preview_text
-from awa.batch.gates import approval
-from awa.batch.previewing.preview import preview
-from awa.batch.running import steps
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.request import approval
+from awa.batch.run import steps
+from awa.batch.submit.submit import submit
 from awa.core.engine import confirm
 from tests.batch.kit import WORK, add_jobs, check_sums, run_to_end, value
 from tests.batch.ordering import confirmed

@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from awa.batch.submitting.submit import submit
+from awa.batch.submit.submit import submit
 from tests.batch.kit import add_jobs
 from tests.fixtures.pages import TOKENS
 

@@ -5,13 +5,13 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 import awa
-from awa.batch.continuing.continuation import submit_continuation
-from awa.batch.controlling import approval_decisions, control
-from awa.batch.gates import approval
 from awa.batch.kinds import KINDS
-from awa.batch.previewing.preview import preview
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.preview.preview import preview
+from awa.batch.request import approval
+from awa.batch.submit import approval_decisions, control
+from awa.batch.submit.continuation import submit_continuation
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from awa.jobs.change import cancel_job
 from awa.testing import drain
 from tests.batch.kit import WORK, jobs_by, operate, rows, run_to_end, undone

@@ -4,10 +4,10 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from awa.batch.continuing.continuation import submit_continuation
-from awa.batch.controlling import control
-from awa.batch.previewing.preview import preview
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.submit import control
+from awa.batch.submit.continuation import submit_continuation
+from awa.batch.submit.submit import submit
 from awa.jobs.change import move_job, set_job_priority
 from tests.batch.kit import (
     WORK,

@@ -2,10 +2,10 @@
 
 import pytest
 
-from awa.batch.controlling import control as batch_control
-from awa.batch.records import read as batch
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.request.records import read as batch
+from awa.batch.run.runner import Runner
+from awa.batch.submit import control as batch_control
+from awa.batch.submit.submit import submit
 from awa.core.errors import Conflict, NotFound
 from tests.batch.kit import (
     Conn,

@@ -4,14 +4,14 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from awa.batch.continuing.continuation import preview_continuation
-from awa.batch.controlling import control
-from awa.batch.counting import estimate
-from awa.batch.previewing.preview import preview
-from awa.batch.records import remaining
-from awa.batch.running import steps
-from awa.batch.submitting.submit import submit
-from awa.batch.watching.progress import operation_status
+from awa.batch.preview.counting import estimate
+from awa.batch.preview.preview import preview
+from awa.batch.report.progress import operation_status
+from awa.batch.request.records import remaining
+from awa.batch.run import steps
+from awa.batch.submit import control
+from awa.batch.submit.continuation import preview_continuation
+from awa.batch.submit.submit import submit
 from tests.batch.kit import WORK, add_jobs, add_scheduled, operate, run_to_end
 from tests.batch.ordering import now
 

@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
-from awa.batch.controlling import control as batch_control
 from awa.batch.operation import changes_in_words, operation_changes
-from awa.batch.records import read as batch
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.request.records import read as batch
+from awa.batch.run.runner import Runner
+from awa.batch.submit import control as batch_control
+from awa.batch.submit.submit import submit
 from awa.core.db.pool import Pool
 from awa.core.errors import ValidationError
 from tests.batch.kit import (

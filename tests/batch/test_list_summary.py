@@ -1,6 +1,6 @@
 """The sentences about the values of a list that select no job."""
 
-from awa.batch.advice import list_words
+from awa.batch.preview.advice import list_words
 from awa.core.query.filter import JobFilter
 
 

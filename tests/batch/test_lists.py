@@ -6,12 +6,12 @@ import orjson
 import pytest
 from psycopg.types.json import Jsonb
 
-from awa.batch.counting import list_reports
-from awa.batch.previewing.preview import preview
-from awa.batch.records import read
-from awa.batch.running import retention
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.counting import list_reports
+from awa.batch.preview.preview import preview
+from awa.batch.request.records import read
+from awa.batch.run import retention
+from awa.batch.run.runner import Runner
+from awa.batch.submit.submit import submit
 from awa.core.db import run
 from awa.core.engine.inserting.enqueue import enqueue_many
 from awa.core.errors import Conflict, TooSlow, ValidationError

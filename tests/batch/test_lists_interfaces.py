@@ -10,9 +10,9 @@ import pytest
 
 import awa as package
 from awa.batch import service
-from awa.batch.previewing import preview as previews
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.preview import preview as previews
+from awa.batch.run.runner import Runner
+from awa.batch.submit.submit import submit
 from awa.core.db.pool import make_pool
 from awa.toolkit.cli.session import connections
 from tests.batch.kit import Conn, add_jobs, new_runner, operate, run_to_end

@@ -7,7 +7,7 @@ import pytest
 
 from awa import Draft
 from awa.batch import service
-from awa.batch.watching import statuses
+from awa.batch.report import statuses
 from awa.core.settings import Settings
 from tests.batch.kit import add_jobs, lead
 

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 import awa as package
-from awa.batch.previewing.preview import preview
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.run.runner import Runner
+from awa.batch.submit.submit import submit
 from awa.core.errors import ValidationError
 from awa.core.query.advising import near_matches
 from awa.core.query.filter import JobFilter

@@ -6,8 +6,8 @@ import pytest
 from psycopg.types.json import Jsonb
 
 import awa
-from awa.batch.previewing.preview import preview
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.submit.submit import submit
 from awa.core.errors import Forbidden
 from awa.core.query.advising import remarks
 from awa.core.query.redaction.masking import Mask, hidden_from_filters

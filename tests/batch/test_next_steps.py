@@ -7,11 +7,11 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from rich.console import Console
 
-from awa.batch.counting import times
-from awa.batch.previewing.preview import preview
-from awa.batch.records import remaining
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import preview_undo, undo
+from awa.batch.preview.counting import times
+from awa.batch.preview.preview import preview
+from awa.batch.request.records import remaining
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import preview_undo, undo
 from awa.core.query.searching import search
 from awa.toolkit.cli import output
 from tests.batch.kit import a_runtime, add_jobs, jobs_by, operate, promote, run_to_end, value

@@ -12,10 +12,10 @@ from psycopg.types.json import Jsonb
 
 import awa
 from awa.batch import KINDS
-from awa.batch.continuing.continuation import submit_continuation
-from awa.batch.previewing.preview import preview
-from awa.batch.running import retention, scan
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.run import retention, scan
+from awa.batch.submit.continuation import submit_continuation
+from awa.batch.submit.submit import submit
 from awa.core.fleet.gather import as_databases
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import count, suspects, walk

@@ -5,12 +5,12 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from awa.batch.controlling import control
-from awa.batch.gates import approval
-from awa.batch.running import order, slow_steps, steps
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
-from awa.batch.watching.progress import operation_status
+from awa.batch.report.progress import operation_status
+from awa.batch.request import approval
+from awa.batch.run import order, slow_steps, steps
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from tests.batch.kit import WORK, add_jobs, jobs_by, new_runner, operate, run_to_end
 from tests.batch.ordering import LIMIT, awaited_by, now, set_wait, stalled
 from tests.fixtures.waiting import eventually

@@ -4,11 +4,11 @@ import random
 
 import pytest
 
-from awa.batch.continuing.continuation import submit_continuation
-from awa.batch.previewing.preview import preview
-from awa.batch.running import sequential_order
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.preview.preview import preview
+from awa.batch.run import sequential_order
+from awa.batch.submit.continuation import submit_continuation
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from tests.batch.kit import add_jobs, operate, rows, run_to_end, value
 from tests.batch.sequential import STRICT, halt
 from tests.batch.trials import advance
@@ -25,7 +25,7 @@ async def changed(conn, operation):
 @pytest.mark.parametrize("compared", [1, 100])
 async def test_trial_takes_the_oldest_jobs_of_each_key(conn, runner, world, monkeypatch, compared):
     monkeypatch.setattr(sequential_order, "COMPARED_MAX_ITEMS", compared)
-    monkeypatch.setattr("awa.batch.running.trial.random", random.Random(1))
+    monkeypatch.setattr("awa.batch.run.trial.random", random.Random(1))
     keys = [await world.enqueue_keyed(8, key, **STRICT) for key in "abcd"]
     await add_jobs(conn, 8)
     operation = await submit(conn, "move_queue", DEFAULT, SLOW, trial={"jobs": 10})

@@ -4,9 +4,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from awa.batch.running import order
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.run import order
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from tests.batch.kit import WORK, add_jobs, add_scheduled, jobs_by, operate, run_to_end
 from tests.batch.ordering import LIMIT, awaited_by, finish, now, stalled
 

@@ -6,14 +6,14 @@ from io import StringIO
 
 import pytest
 
-from awa.batch import wording
 from awa.batch.cli.preview import preview_page
-from awa.batch.continuing.continuation import preview_continuation
-from awa.batch.controlling import control
 from awa.batch.kinds import KINDS
-from awa.batch.previewing.outline import outline, with_fixed_search
-from awa.batch.previewing.preview import preview
-from awa.batch.undoing.undo import preview_undo
+from awa.batch.preview.outline import outline, with_fixed_search
+from awa.batch.preview.preview import preview
+from awa.batch.request import wording
+from awa.batch.submit import control
+from awa.batch.submit.continuation import preview_continuation
+from awa.batch.submit.undo import preview_undo
 from awa.core.warning_codes import Code
 from awa.dead_letters import service as dead_letters
 from awa.toolkit.cli.output import Output

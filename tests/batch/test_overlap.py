@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from awa.batch.records import read as batch
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.request.records import read as batch
+from awa.batch.run.runner import Runner
+from awa.batch.submit.submit import submit
 from awa.core.db.pool import Pool
 from awa.core.engine import change as engine
 from awa.core.engine.working.claim import claim

@@ -4,12 +4,12 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from awa.batch.advice import overlaps
-from awa.batch.controlling import control
-from awa.batch.previewing.preview import preview
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import preview_undo, undo
-from awa.batch.watching.progress import operation_status
+from awa.batch.preview.advice import overlaps
+from awa.batch.preview.preview import preview
+from awa.batch.report.progress import operation_status
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import preview_undo, undo
 from awa.core.db import run
 from awa.core.warning_codes import mentions_of
 from awa.jobs.change import cancel_job
@@ -20,7 +20,7 @@ from tests.fixtures.engine import World
 
 pytestmark = pytest.mark.storage
 
-SOURCE = "batch/advice/overlap_words.py"
+SOURCE = "batch/preview/advice/overlap_words.py"
 MOVE = ("move_queue", WORK, {"queue": "slow"})
 URGENT = ("move_queue", WORK, {"queue": "urgent"})
 CANCEL = ("cancel", WORK, {})

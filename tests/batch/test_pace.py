@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from awa.batch.running.step_sizes import CHUNK_MAX_ROWS, CHUNK_MIN_ROWS, chunk_pace, page_pace
+from awa.batch.run.step_sizes import CHUNK_MAX_ROWS, CHUNK_MIN_ROWS, chunk_pace, page_pace
 from awa.core.support.batch_size import STRETCH_MAX, AdaptiveBatchSize
 
 pytestmark = pytest.mark.shipped_limits

@@ -2,8 +2,8 @@
 
 import pytest
 
-from awa.batch.running.runner import Runner
-from awa.batch.undoing.undo import undo as submit_undo
+from awa.batch.run.runner import Runner
+from awa.batch.submit.undo import undo as submit_undo
 from tests.batch.kit import WORK, Conn, add_jobs, operate, undone
 from tests.fixtures.pages import TOKENS, Visitor
 

@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from awa.batch.previewing.preview import preview
-from awa.batch.running.runner import Runner
-from awa.batch.selecting.candidates import Candidates
-from awa.batch.selecting.plan import PlanExpired
-from awa.batch.submitting.drift import PlanDrifted
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.request.candidates import Candidates
+from awa.batch.request.plan import PlanExpired
+from awa.batch.run.runner import Runner
+from awa.batch.submit.drift import PlanDrifted
+from awa.batch.submit.submit import submit
 from awa.core.errors import Conflict, TooSlow, ValidationError
 from awa.core.settings import PlanLimits
 from tests.batch.kit import Conn, add_jobs, add_scheduled, claim_jobs, run_to_end, value

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from awa.batch.selecting.plan import (
+from awa.batch.request.plan import (
     PREFIX,
     QUEUES_MAX,
     TOKEN_MAX_CHARS,

@@ -8,11 +8,11 @@ import pytest
 
 import awa as api
 from awa.batch import Bulk
-from awa.batch.gates import approval
 from awa.batch.kinds import KINDS
-from awa.batch.previewing.preview import preview
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import preview_undo, undo
+from awa.batch.preview.preview import preview
+from awa.batch.request import approval
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import preview_undo, undo
 from awa.dead_letters import service as dead_letters
 from awa.queues.service import drain
 from tests.batch.kinds.states import end

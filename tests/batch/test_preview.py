@@ -2,8 +2,8 @@
 
 import pytest
 
-from awa.batch.previewing.preview import preview
-from awa.batch.running.runner import Runner
+from awa.batch.preview.preview import preview
+from awa.batch.run.runner import Runner
 from awa.core.errors import ValidationError
 from tests.batch.kit import Conn, add_jobs, add_scheduled, claim_jobs, operate
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from awa.batch.watching.progress import operation_status
+from awa.batch.report.progress import operation_status
 
 NOON = datetime(2026, 6, 1, 12, tzinfo=UTC)
 

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
-from awa.batch import holds
-from awa.batch.submitting.submit import submit
+from awa.batch.request import holds
+from awa.batch.submit.submit import submit
 from awa.core.query.searching import search
 from tests.batch.kit import WORK, a_runtime, claim_jobs, operate, value
 from tests.fixtures.limits import limited_role
@@ -24,7 +24,7 @@ def no_waiting_for_workers(monkeypatch):
     async def confirmed(*_):
         return []
 
-    monkeypatch.setattr("awa.batch.submitting.submit.confirm_rule", confirmed)
+    monkeypatch.setattr("awa.batch.submit.submit.confirm_rule", confirmed)
 
 
 @pytest.fixture

@@ -9,8 +9,8 @@ import pytest
 from psycopg import AsyncConnection
 
 import awa as package
-from awa.batch.previewing.preview import preview
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.submit.submit import submit
 from tests.batch.kinds.states import add_letters, end
 from tests.batch.kit import (
     WORK,

@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from awa.batch.controlling import control as batch
 from awa.batch.operation import FINAL_OPERATION_STATES, OPERATION_MOVES, OperationState
-from awa.batch.records import read as batch_read
-from awa.batch.submitting.submit import submit
+from awa.batch.request.records import read as batch_read
+from awa.batch.submit import control as batch
+from awa.batch.submit.submit import submit
 from awa.core.db.pool import Pool
 from awa.core.errors import Conflict
 from tests.batch.kit import (

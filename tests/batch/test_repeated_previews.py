@@ -8,8 +8,8 @@ from datetime import UTC, datetime, timedelta, timezone
 import pytest
 
 import awa
-from awa.batch.selecting.plan import Plan
-from awa.batch.submitting.submission import Submission
+from awa.batch.request.plan import Plan
+from awa.batch.submit.submission import Submission
 from awa.testing import drain
 from tests.batch.kit import value
 from tests.fixtures.refusals import fields
@@ -210,7 +210,7 @@ async def test_submission_waits_for_a_simultaneous_one(operator, conn, monkeypat
 
 
 async def test_preview_that_was_stopped_too_often_is_refused(client, monkeypatch):
-    monkeypatch.setattr("awa.batch.submitting.repeats.PREVIEW_MAX_OPERATIONS", 1)
+    monkeypatch.setattr("awa.batch.submit.repeats.PREVIEW_MAX_OPERATIONS", 1)
     preview = await preview_move(client)
     await client.bulk.stop(await submitted(client, preview))
     with pytest.raises(awa.Conflict, match="preview again"):

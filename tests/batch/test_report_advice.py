@@ -5,11 +5,11 @@ import shlex
 
 import pytest
 
-from awa.batch import wording
-from awa.batch.continuing.continuation import preview_continuation, submit_continuation
-from awa.batch.controlling import control
-from awa.batch.records import arrivals
-from awa.batch.submitting.submit import submit
+from awa.batch.request import wording
+from awa.batch.request.records import arrivals
+from awa.batch.submit import control
+from awa.batch.submit.continuation import preview_continuation, submit_continuation
+from awa.batch.submit.submit import submit
 from tests.batch.kit import WORK, add_jobs, operate, run_to_end, undone
 from tests.batch.ordering import confirmed, finish, now, stalled
 from tests.fixtures.pages import TOKENS
@@ -82,7 +82,7 @@ async def test_suggested_rule_changes_only_the_arrivals(
     await add_jobs(conn, 1)
     (bystander,) = await add_jobs(conn, 1, kind="other")
     report = await printed(f"bulk show {operation['id']}")
-    await follow(report, "create a rule", source="batch/records/arrivals.py", changes=[])
+    await follow(report, "create a rule", source="batch/request/records/arrivals.py", changes=[])
     await rules.serve(world)
     assert await arrivals.waiting(conn, operation) == 0
     assert bystander in await rules.take_ids(world)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from awa.batch.previewing.preview import preview
+from awa.batch.preview.preview import preview
 from tests.batch.kit import WORK, add_jobs, operate, pictures, undone
 
 PAST = {"_awa_expires": "2020-01-01T00:00:00+00:00"}

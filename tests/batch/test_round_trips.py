@@ -7,9 +7,9 @@ import psycopg
 import pytest
 
 import awa
-from awa.batch.records import read as batch
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.request.records import read as batch
+from awa.batch.run.runner import Runner
+from awa.batch.submit.submit import submit
 from tests.batch.kit import Conn, add_jobs, operate, value
 
 
@@ -30,7 +30,7 @@ def sent(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 async def test_chunk_takes_two_round_trips_and_locks_jobs_during_neither(
     conn: Conn, runner: Runner, sent: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("awa.batch.running.step_sizes.GROWTH_MAX", 1.0)
+    monkeypatch.setattr("awa.batch.run.step_sizes.GROWTH_MAX", 1.0)
     await add_jobs(conn, 300)
     submitted = await submit(conn, "set_priority", {"kind": "work"}, {"priority": 1})
     while not (await batch.get(conn, submitted["id"]))["processed"]:
@@ -39,7 +39,7 @@ async def test_chunk_takes_two_round_trips_and_locks_jobs_during_neither(
     await runner.step()
     first, second = [message for message in sent if "begin_session" not in message]
     assert first.startswith("BEGIN")
-    assert second.index("running/pick") < second.index("running/change") < second.index("COMMIT")
+    assert second.index("run/pick") < second.index("run/change") < second.index("COMMIT")
 
 
 async def test_scan_reads_many_queues_with_one_statement_per_phase(
@@ -51,7 +51,7 @@ async def test_scan_reads_many_queues_with_one_statement_per_phase(
     reason = "it's 100 %s; --\\"  # the driver quotes it
     done = await operate(conn, runner, "cancel", {"reason": reason}, {"kind": "work"})
     assert done["processed"] == 90
-    assert sum("running/scan_lanes" in message for message in sent) <= 4
+    assert sum("run/scan_lanes" in message for message in sent) <= 4
     assert await value(conn, "SELECT errors -> 0 ->> 'error' FROM awa.jobs") == reason
 
 

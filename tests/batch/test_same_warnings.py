@@ -6,10 +6,10 @@ import shlex
 import pytest
 
 from awa import Fleet
-from awa.batch.continuing.continuation import preview_continuation, submit_continuation
-from awa.batch.previewing.preview import preview
-from awa.batch.submitting.delays import NO_LEADER
-from awa.batch.undoing.undo import preview_undo, undo
+from awa.batch.preview.preview import preview
+from awa.batch.submit.continuation import preview_continuation, submit_continuation
+from awa.batch.submit.delays import NO_LEADER
+from awa.batch.submit.undo import preview_undo, undo
 from tests.batch.kinds.states import fail
 from tests.batch.kit import WORK, a_runtime, add_jobs, add_scheduled, lead, operate, undone
 from tests.batch.sequential import STRICT

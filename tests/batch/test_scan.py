@@ -7,11 +7,11 @@ import pytest
 
 from awa.batch.kinds.sources import WAITING
 from awa.batch.operation import operation_from_row
-from awa.batch.records import read as batch
-from awa.batch.running.runner import Runner
-from awa.batch.running.scan import Scan
-from awa.batch.selecting.plan import ParsedOperation
-from awa.batch.submitting.submit import submit
+from awa.batch.request.plan import ParsedOperation
+from awa.batch.request.records import read as batch
+from awa.batch.run.runner import Runner
+from awa.batch.run.scan import Scan
+from awa.batch.submit.submit import submit
 from awa.core.db import run
 from awa.core.engine import change as engine
 from awa.core.query.filter import JobFilter
@@ -35,7 +35,7 @@ async def begin(conn: Conn, where: dict[str, Any], **more: Any) -> Any:
     submitted = await submit(conn, "set_priority", where, {"priority": 1}, allow_all=True, **more)
     first = WAITING.phases(JobFilter.parse(where))[0]
     params = {"id": submitted["id"], "phase": first, "now": None}
-    await run.row(conn, "running/begin_scan", params)
+    await run.row(conn, "run/begin_scan", params)
     return submitted["id"]
 
 
@@ -83,7 +83,7 @@ def move(conn: Conn, ids: list[int], queue: str) -> Action:
 async def test_pages_of_a_scan_neither_skip_nor_repeat_jobs(
     conn: Conn, monkeypatch: pytest.MonkeyPatch, size: int, lanes: int
 ) -> None:
-    monkeypatch.setattr("awa.batch.running.scan.PAGE_LANES", lanes)
+    monkeypatch.setattr("awa.batch.run.scan.PAGE_LANES", lanes)
     ids = await add_jobs(conn, 7, queue="a") + await add_scheduled(conn, 5, queue="a")
     ids += await add_jobs(conn, 4, queue="b", priority=1) + await add_jobs(conn, 3, queue="b")
     listed, walked = await walk(conn, await begin(conn, {"kind": "work"}), size=size)
@@ -290,7 +290,7 @@ async def test_scan_skips_jobs_that_were_cancelled_or_moved_away_before(
 async def test_interrupted_scan_continues_with_the_same_upper_bound(
     conn: Conn, runner: Runner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("awa.batch.running.step_sizes.PAGE_START_ROWS", 50)
+    monkeypatch.setattr("awa.batch.run.step_sizes.PAGE_START_ROWS", 50)
     await add_jobs(conn, 400)
     await add_scheduled(conn, 400)
     submitted = await submit(conn, "set_priority", {"kind": "work"}, {"priority": 1})

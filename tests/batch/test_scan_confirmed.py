@@ -4,10 +4,10 @@ import pytest
 from psycopg.types.json import Json
 
 from awa.batch import service
-from awa.batch.previewing.preview import preview
-from awa.batch.records import read, remaining
-from awa.batch.running import scan, scan_confirmed, step_sizes, unmatched
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.request.records import read, remaining
+from awa.batch.run import scan, scan_confirmed, step_sizes, unmatched
+from awa.batch.submit.submit import submit
 from tests.batch.kit import (
     add_jobs,
     add_scheduled,

@@ -2,10 +2,10 @@
 
 import pytest
 
-from awa.batch.records import read
-from awa.batch.running.scan import Scan
-from awa.batch.selecting.plan import ParsedOperation
-from awa.batch.submitting.submit import submit
+from awa.batch.request.plan import ParsedOperation
+from awa.batch.request.records import read
+from awa.batch.run.scan import Scan
+from awa.batch.submit.submit import submit
 from awa.core.db import run
 from tests.batch.kit import add_jobs, value
 
@@ -29,12 +29,12 @@ async def test_search_by_transaction_starts_after_the_history(conn, world, phase
         await world.finish(claimed)
     submitted = await submit(conn, "cancel", {"queue": "default"}, {})
     async with conn.transaction():
-        await run.row(conn, "running/by_index")
+        await run.row(conn, "run/by_index")
         operation = await read.locked(conn, submitted["id"])
         cursor = {
             "phase": phase,
             "seen": "4:4:",
-            "until": await run.value(conn, "running/snapshot"),
+            "until": await run.value(conn, "run/snapshot"),
         }
         before = await value(conn, PAGES_READ)
         await Scan(conn, operation, ParsedOperation.of(operation)).page(cursor, 100)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from awa.batch.running import scan, step_sizes
+from awa.batch.run import scan, step_sizes
 from awa.core.db.pool import connection, make_pool
 from tests.batch.kinds.states import jobs_in_every_state
 from tests.batch.kit import add_jobs, add_scheduled, new_runner, operate, rows, value

@@ -3,10 +3,10 @@
 import pytest
 
 import awa
-from awa.batch.previewing.preview import preview
-from awa.batch.running import cancelled_again
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import preview_undo, undo
+from awa.batch.preview.preview import preview
+from awa.batch.run import cancelled_again
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import preview_undo, undo
 from tests.batch.kit import WORK, add_jobs, check_sums, jobs_by, operate, run_to_end, undone, value
 from tests.fixtures.engine import World
 
@@ -133,6 +133,6 @@ async def test_suggested_undo_of_the_second_cancellation_frees_its_jobs(
     warnings = "\n".join((await preview_undo(conn, first["id"]))["warnings"])
     in_force = "SELECT id, awa.reselected_by(id) FROM awa.jobs"
     await follow(
-        warnings, source="batch/undoing/undo.py", changes=fraud, runner=runner, watching=in_force
+        warnings, source="batch/submit/undo.py", changes=fraud, runner=runner, watching=in_force
     )
     assert (await undone(conn, runner, first))["processed"] == 5

@@ -4,8 +4,8 @@ import psycopg
 import pytest
 
 import awa
-from awa.batch.previewing.preview import preview
-from awa.batch.undoing.undo import preview_undo
+from awa.batch.preview.preview import preview
+from awa.batch.submit.undo import preview_undo
 from awa.core.engine.maintaining import maintenance_tasks
 from awa.dead_letters import service as dead_letters
 from awa.jobs.change import cancel_job

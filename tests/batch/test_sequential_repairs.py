@@ -3,9 +3,9 @@
 import pytest
 
 import awa
-from awa.batch.records import read as batch
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.request.records import read as batch
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from awa.jobs.change import cancel_job
 from awa.jobs.cli import live_status
 from awa.monitoring.diagnosing.diagnosis import examine

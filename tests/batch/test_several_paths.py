@@ -4,8 +4,8 @@ import pytest
 from psycopg.errors import InvalidParameterValue
 from psycopg.types.json import Jsonb
 
-from awa.batch.selecting.footprint import Footprint
-from awa.batch.selecting.plan import ParsedOperation, digest_of_filter
+from awa.batch.request.footprint import Footprint
+from awa.batch.request.plan import ParsedOperation, digest_of_filter
 from awa.core.errors import ValidationError
 from awa.core.query.filter import JobFilter
 from awa.core.query.searching.narrowing import narrowed

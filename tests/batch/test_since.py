@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from awa.batch.records import later_outcomes
-from awa.batch.running.runner import Runner
+from awa.batch.request.records import later_outcomes
+from awa.batch.run.runner import Runner
 from awa.core.units.formatting import Count
 from tests.batch.kinds.states import fail
 from tests.batch.kit import WORK, Conn, add_jobs, operate

@@ -4,14 +4,14 @@ from datetime import UTC, datetime
 
 import pytest
 
-from awa.batch.continuing.continuation import submit_continuation
-from awa.batch.gates import approval
 from awa.batch.kinds import KINDS
 from awa.batch.pages.form import OPTION_FIELDS
 from awa.batch.pages.next_steps import form_fields
-from awa.batch.previewing.preview import preview
-from awa.batch.records.follow_ups import FollowUp
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.report.follow_ups import FollowUp
+from awa.batch.request import approval
+from awa.batch.submit.continuation import submit_continuation
+from awa.batch.submit.submit import submit
 from awa.core.query.filter import JobFilter
 from awa.core.query.searching import narrowing, search
 from awa.core.query.searching.search_words import WORDS

@@ -4,7 +4,7 @@ import pytest
 from psycopg.types.json import Jsonb
 
 import awa
-from awa.batch.selecting.plan import ParsedOperation
+from awa.batch.request.plan import ParsedOperation
 from tests.batch.kit import operate, run_to_end, value
 
 NUMBERS = [1e16, 1e19, -1e19, 1e21, 1e23, 1.7976931348623157e308, 5e-324, -0.0, 2**64 - 1]

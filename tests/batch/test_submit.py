@@ -6,9 +6,9 @@ import psycopg
 import pytest
 
 from awa.batch.kinds.base import KINDS
-from awa.batch.records import read as batch
-from awa.batch.running.runner import publish_kinds
-from awa.batch.submitting.submit import submit
+from awa.batch.request.records import read as batch
+from awa.batch.run.runner import publish_kinds
+from awa.batch.submit.submit import submit
 from awa.core.errors import Conflict, ValidationError
 from awa.core.query.filter import JobFilter
 from tests.batch.kit import Conn, value

@@ -4,10 +4,10 @@ import math
 
 import pytest
 
-from awa.batch.controlling import control as batch_control
-from awa.batch.records import read as batch
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.request.records import read as batch
+from awa.batch.run.runner import Runner
+from awa.batch.submit import control as batch_control
+from awa.batch.submit.submit import submit
 from awa.core.db.pool import Pool
 from awa.core.errors import Conflict
 from tests.batch.kit import Conn, add_jobs, check_sums, jobs_by, new_runner, rows, run_to_end

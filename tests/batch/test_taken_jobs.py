@@ -10,13 +10,13 @@ from psycopg.conninfo import conninfo_to_dict
 from psycopg.types.json import Jsonb
 
 from awa import Fleet
-from awa.batch.controlling import control
-from awa.batch.overlapping import shared_jobs
-from awa.batch.previewing.preview import preview
-from awa.batch.submitting.submit import submit
-from awa.batch.submitting.turns import Rivals
-from awa.batch.undoing.undo import undo
-from awa.batch.watching.progress import operation_status
+from awa.batch.preview.preview import preview
+from awa.batch.report.progress import operation_status
+from awa.batch.request import shared_jobs
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
+from awa.batch.submit.turns import Rivals
+from awa.batch.submit.undo import undo
 from awa.core.errors import Conflict, TooSlow
 from awa.core.warning_codes import Code, code_of
 from tests.batch.kit import WORK, add_jobs, jobs_by, operate, run_to_end, value
@@ -160,7 +160,7 @@ async def test_cancellation_names_the_jobs_that_have_already_been_taken(conn, ru
     await run_to_end(runner)
     report = (await asyncio.to_thread(awa, "bulk", "show", str(cancel["id"]))).out
     moved = await value(conn, "SELECT ARRAY(SELECT id FROM awa.jobs WHERE queue = 'slow')")
-    source = "batch/records/taken.py"
+    source = "batch/report/taken.py"
     await follow(report, "To cancel them too", source=source, changes=moved, runner=runner)
 
 
@@ -241,7 +241,7 @@ async def test_suggested_pause_keeps_the_jobs_in_a_paused_queue(
 ):
     move, _ = await taking()
     (warning,) = naming(move, await client.pause_queue("default"))
-    source = "batch/advice/taken_jobs.py"
+    source = "batch/preview/advice/taken_jobs.py"
     await follow(warning, source=source, changes=(), add=(), runner=runner)
     await finish(conn, runner, move)
     assert await jobs_by(conn, "queue") == {"default": 3}

@@ -5,14 +5,13 @@ from functools import partial
 
 import pytest
 
-from awa.batch.counting import left_out
-from awa.batch.gates import approval
 from awa.batch.kinds.cancel import Cancel
-from awa.batch.previewing.outline import outline
-from awa.batch.previewing.preview import preview
-from awa.batch.selecting import consequence_counts, time_limits
-from awa.batch.selecting.candidates import matching
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.counting import left_out
+from awa.batch.preview.outline import outline
+from awa.batch.preview.preview import preview
+from awa.batch.request import approval, consequence_counts, time_limits
+from awa.batch.request.candidates import matching
+from awa.batch.submit.submit import submit
 from awa.core.checks import JOB_ID_MAX
 from awa.core.db import reading, run
 from awa.core.errors import TooSlow, ValidationError

@@ -7,13 +7,13 @@ import psycopg
 import pytest
 
 import awa
-from awa.batch.controlling import control
-from awa.batch.gates import trial
 from awa.batch.kinds import KINDS
-from awa.batch.records import read
-from awa.batch.running import trial as steps
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.request import trial
+from awa.batch.request.records import read
+from awa.batch.run import trial as steps
+from awa.batch.run.runner import Runner
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
 from awa.core.db.pool import Pool
 from awa.monitoring.diagnosing.diagnosis import examine
 from tests.batch.kit import (

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from awa.batch import wording
 from awa.batch.kinds import KINDS
+from awa.batch.request import wording
 from awa.core.units.formatting import exact_span, rate_words
 from awa.core.units.times import duration
 from awa.timeline.changes import change_words, setting_words

@@ -2,8 +2,8 @@
 
 import pytest
 
-from awa.batch import wording
-from awa.batch.previewing.preview import preview
+from awa.batch.preview.preview import preview
+from awa.batch.request import wording
 from awa.core.fleet.gather import as_databases
 from awa.core.query.filter import LARGE_ARGS_WARNING
 from awa.rules import service as rules

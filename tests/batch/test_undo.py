@@ -3,11 +3,11 @@
 import pytest
 from psycopg.types.json import Jsonb
 
-from awa.batch.controlling import control as batch
-from awa.batch.records import read as batch_read
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.request.records import read as batch_read
+from awa.batch.run.runner import Runner
+from awa.batch.submit import control as batch
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from awa.core.db.pool import Pool
 from awa.core.engine import change as engine
 from awa.core.errors import Conflict
@@ -220,10 +220,10 @@ async def test_scan_of_an_undo_continues_under_each_new_leader(
     moved = await operate(
         conn, await new_runner(conn, pool), "move_queue", TO, {"kind": "work"}, max_jobs=15
     )
-    monkeypatch.setattr("awa.batch.running.step_sizes.PAGE_START_ROWS", rows_a_page)
-    monkeypatch.setattr("awa.batch.running.step_sizes.PAGE_MIN_ROWS", rows_a_page)
-    monkeypatch.setattr("awa.batch.running.step_sizes.PAGE_MAX_ROWS", rows_a_page)
-    monkeypatch.setattr("awa.batch.running.step_sizes.PAGE_AIM", 0.0)
+    monkeypatch.setattr("awa.batch.run.step_sizes.PAGE_START_ROWS", rows_a_page)
+    monkeypatch.setattr("awa.batch.run.step_sizes.PAGE_MIN_ROWS", rows_a_page)
+    monkeypatch.setattr("awa.batch.run.step_sizes.PAGE_MAX_ROWS", rows_a_page)
+    monkeypatch.setattr("awa.batch.run.step_sizes.PAGE_AIM", 0.0)
     begun = await undo(conn, moved["id"])
     seen = []
     while begun["state"] != "running":

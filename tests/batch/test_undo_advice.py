@@ -6,9 +6,9 @@ import shlex
 
 import pytest
 
-from awa.batch.continuing.continuation import submit_continuation
-from awa.batch.previewing.preview import preview
-from awa.batch.undoing.undo import preview_undo, undo
+from awa.batch.preview.preview import preview
+from awa.batch.submit.continuation import submit_continuation
+from awa.batch.submit.undo import preview_undo, undo
 from awa.core.errors import Conflict
 from tests.batch.kit import WORK, add_jobs, jobs_by, operate, promote, run_to_end, undone, value
 
@@ -61,7 +61,7 @@ async def test_advice_begins_with_the_oldest_part(world, chain, ids, command, un
     assert f"{str(chain[0])[:8]} first" in await command(f"bulk undo {chain[1]} --preview")
     report = await command(f"bulk watch {chain[-1]}")
     for part in (ids[1:2], ids[2:4], ids[4:]):
-        report = await undoing(report, part, source="batch/records/chains.py")
+        report = await undoing(report, part, source="batch/request/records/chains.py")
     assert "bulk undo" not in report
 
 
@@ -109,7 +109,7 @@ async def test_advice_keeps_the_search_and_also_ran(conn, world, chain, ids, *, 
     assert any(f"{chain[0]}/undo?also_ran=1&q=tag" in link for link in filter(None, links))
     report = (await preview_undo(conn, chain[0], {"tags_none": ["other"]}))["warnings"][-1]
     for wanted in (ids[0:1], ids[2:3], ids[4:5]):
-        report = await undoing(report, wanted, source="batch/records/undo_advice.py")
+        report = await undoing(report, wanted, source="batch/request/records/undo_advice.py")
     assert "bulk undo" not in report
 
 
@@ -118,7 +118,7 @@ async def test_continuation_of_an_undo_keeps_its_search(client, chain, ids, undo
     await client.cancel_batch_operation(stopped["id"])
     with pytest.raises(Conflict) as refused:
         await client.continue_batch_operation(stopped["id"])
-    await undoing(refused.value.hint, ids[:1], source="batch/continuing/continuation.py")
+    await undoing(refused.value.hint, ids[:1], source="batch/submit/continuation.py")
 
 
 async def test_preview_suggests_the_same_undo(chain, ids, command, undoing):
@@ -147,7 +147,7 @@ async def test_also_ran_reports_the_running_jobs(conn, runner, world, command, u
     assert "2 running jobs" in report
     await world.finish(running, "retried", delay_s=600.0)
     await undoing(
-        report, [job.job_id for job in running[:2]], source="batch/records/undo_advice.py"
+        report, [job.job_id for job in running[:2]], source="batch/request/records/undo_advice.py"
     )
 
 

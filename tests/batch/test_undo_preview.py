@@ -4,11 +4,11 @@ from typing import Any
 
 import pytest
 
-from awa.batch.counting import sample
-from awa.batch.previewing.preview import preview
-from awa.batch.running.runner import Runner
-from awa.batch.undoing import undo as batch
-from awa.batch.undoing.undo import preview_undo, undo
+from awa.batch.preview.counting import sample
+from awa.batch.preview.preview import preview
+from awa.batch.run.runner import Runner
+from awa.batch.submit import undo as batch
+from awa.batch.submit.undo import preview_undo, undo
 from awa.core.db.pool import connect
 from awa.core.engine import change as engine
 from awa.core.errors import Conflict, NotFound, ValidationError

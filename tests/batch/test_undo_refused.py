@@ -2,10 +2,10 @@
 
 import pytest
 
-from awa.batch.controlling import control as batch
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.run.runner import Runner
+from awa.batch.submit import control as batch
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from awa.core.errors import Conflict, NotFound, ValidationError
 from tests.batch.kit import Conn, add_jobs, check_sums, operate, run_to_end
 from tests.fixtures.refusals import details, fields

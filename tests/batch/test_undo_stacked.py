@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.run.runner import Runner
+from awa.batch.submit.submit import submit
 from tests.batch.kinds.states import add_letters, add_one_in_each_state, everything
 from tests.batch.kit import (
     WORK,

@@ -8,9 +8,9 @@ from uuid import uuid4
 import pytest
 
 from awa import Fleet
-from awa.batch.continuing.continuation import preview_continuation
-from awa.batch.previewing.preview import preview
-from awa.batch.undoing.undo import preview_undo
+from awa.batch.preview.preview import preview
+from awa.batch.submit.continuation import preview_continuation
+from awa.batch.submit.undo import preview_undo
 from awa.core.command import Command
 from awa.core.query.advising import remarks
 from awa.core.warning_codes import Code, Coded, Mention, code_of, having

@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 import pytest
 
 import awa
-from awa.batch.controlling import control
-from awa.batch.submitting.submit import submit
-from awa.batch.watching import webhook
+from awa.batch.report import webhook
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
 from awa.core.db.pool import Pool
 from awa.core.db.run import Connection
 from awa.monitoring.diagnosing.diagnosis import examine

@@ -6,10 +6,11 @@ from typing import Any
 
 import pytest
 
-from awa.batch import kinds, wording
-from awa.batch.counting import times
+from awa.batch import kinds
 from awa.batch.kinds import base
 from awa.batch.kinds.base import Kind
+from awa.batch.preview.counting import times
+from awa.batch.request import wording
 
 MOVE = {"queue": "escalations"}
 MOVE_FIRST = {"queue": "escalations", "priority": 1}

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 import awa
-from awa.batch.records import read
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
-from awa.batch.watching import webhook
+from awa.batch.report import webhook
+from awa.batch.request.records import read
+from awa.batch.run.runner import Runner
+from awa.batch.submit.submit import submit
 from awa.core.db.pool import Pool
 from tests.batch.kit import LATER, Conn, Row, add_jobs, check_sums
 from tests.fixtures.engine import World

@@ -2,8 +2,8 @@
 
 import pytest
 
-from awa.batch.running.runner import Runner
-from awa.batch.undoing import undo as batch
+from awa.batch.run.runner import Runner
+from awa.batch.submit import undo as batch
 from tests.batch.kit import WORK, Conn, Row, operate, undone
 
 SPECS: dict[str, Row] = {

@@ -8,8 +8,8 @@ from typing import Any
 from urllib.parse import quote
 from uuid import UUID
 
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.run.runner import Runner
+from awa.batch.submit.submit import submit
 from awa.core.engine.maintaining import leases
 from awa.core.settings import Settings
 from tests.batch.kit import Row, add_jobs, check_sums, lead, pool_of, run_to_end

@@ -3,8 +3,8 @@
 import pytest
 
 import awa
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from awa.core.db import run
 from awa.jobs.change import cancel_job, retry_job
 from awa.testing import drain

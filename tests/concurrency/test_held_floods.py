@@ -2,8 +2,8 @@
 
 import pytest
 
-from awa.batch.controlling import control
-from awa.batch.submitting.submit import submit
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
 from tests.batch import kit as batch
 from tests.concurrency.stage import Actor, Rewrite, Stage
 from tests.core.engine.work import counted

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from awa.batch.submitting.submit import submit
+from awa.batch.submit.submit import submit
 from awa.core.db.errors import mapped_errors
 from tests.concurrency.stage import Actor, Stage
 from tests.rules.kit import create, held

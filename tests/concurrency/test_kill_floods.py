@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from awa.batch.submitting.submit import submit
+from awa.batch.submit.submit import submit
 from awa.core.engine.change import retry_jobs
 from tests.batch.kit import rows, value
 from tests.concurrency.kill.accounting import EFFECTS, STARTED_TWICE, WRONG_SUMS

@@ -6,8 +6,8 @@ from functools import partial
 import pytest
 
 import awa
-from awa.batch.controlling import control
-from awa.batch.submitting.submit import submit
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
 from tests.batch.kit import check_sums, rows, value
 from tests.concurrency.kill import invoices
 from tests.concurrency.kill.chaos import FREE_LEASE

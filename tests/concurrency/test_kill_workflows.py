@@ -12,8 +12,8 @@ import pytest
 from psycopg import AsyncConnection
 
 import awa
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from awa.core.db.migrate import migrate
 from awa.core.engine.change import retry_jobs
 from tests.batch.kit import rows, value

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from awa.batch.submitting.submit import submit
+from awa.batch.submit.submit import submit
 from tests.batch.kit import Row
 from tests.concurrency.runners import Leader, leading
 from tests.concurrency.stage import Stage

@@ -1,7 +1,7 @@
 """The end of an attempt against its bulk cancellation, and against the undo of that."""
 
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from tests.batch.kit import Row
 from tests.concurrency.runners import Leader, leading
 from tests.concurrency.stage import Stage

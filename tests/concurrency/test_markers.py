@@ -17,7 +17,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 import awa
-from awa.batch.watching import webhook
+from awa.batch.report import webhook
 from awa.core import webhooks
 from awa.core.engine.maintaining.leases import LeaseGuard
 from awa.monitoring.notifying.notices import Notifier

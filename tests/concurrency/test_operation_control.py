@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from awa.batch.controlling import control as batch
+from awa.batch.submit import control as batch
 from awa.core.errors import Conflict, DatabaseError
 from tests.batch.kit import jobs_by
 from tests.concurrency.runners import Leader, leading
@@ -280,7 +280,7 @@ async def test_chunk_waits_until_its_rate_limit_allows_it(stage: Stage) -> None:
 async def test_session_that_waits_for_a_chunk_slows_the_operation_down(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("awa.batch.running.dispatch_guard.CHECK_INTERVAL_S", 0.0)
+    monkeypatch.setattr("awa.batch.run.dispatch_guard.CHECK_INTERVAL_S", 0.0)
     async with leading(stage, guard_lock_wait_ms=0.001) as leader:
         operation = await leader.begun(jobs=400)
         ada = await stage.actor()

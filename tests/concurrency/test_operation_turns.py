@@ -5,10 +5,10 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from awa.batch.running import step_sizes, time_shares
-from awa.batch.selecting.candidates import Candidates
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.request.candidates import Candidates
+from awa.batch.run import step_sizes, time_shares
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from awa.core.errors import TooSlow
 from tests.batch.kit import add_jobs, operate, value
 from tests.concurrency.runners import leading

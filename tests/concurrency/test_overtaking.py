@@ -1,7 +1,7 @@
 """An operation that has gone first keeps the jobs that it holds, and nobody waits forever."""
 
-from awa.batch.controlling import control
-from awa.batch.submitting.submit import submit
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
 from tests.batch.kit import WORK, add_jobs, jobs_by
 from tests.batch.ordering import delayed, finish, now, set_wait, stalled
 from tests.concurrency.runners import leading

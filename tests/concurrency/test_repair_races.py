@@ -2,9 +2,9 @@
 
 import pytest
 
-from awa.batch.controlling import control
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from tests.concurrency.runners import Leader, leading
 from tests.concurrency.stage import Stage
 

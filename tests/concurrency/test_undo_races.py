@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 
 import awa
-from awa.batch.records import read as batch
-from awa.batch.running import retention
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.request.records import read as batch
+from awa.batch.run import retention
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from awa.core.errors import Conflict, NotFound
 from awa.jobs import change
 from tests.batch.kit import Row
@@ -28,7 +28,7 @@ ELSEWHERE = "elsewhere"
 IN_LOCK = "purge.in_lock"
 # A pause point between the snapshot of a purge and its lock on the operation.
 PURGE_STOPS = Rewrite(
-    "running/expired",
+    "run/expired",
     "\n ORDER BY",
     f"\n   AND (SELECT length(awa.pause_point('{IN_LOCK}')::text)) = 0\n ORDER BY",
 )
@@ -206,7 +206,7 @@ async def test_undo_requested_during_the_last_chunk_starts_after_it(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # An operation that counts its remaining jobs still runs for a moment after its last chunk.
-    monkeypatch.setattr("awa.batch.records.remaining.is_counted", lambda _: False)
+    monkeypatch.setattr("awa.batch.request.records.remaining.is_counted", lambda _: False)
     async with leading(stage) as leader:
         ada = await stage.actor()
         operation = await leader.begun(jobs=20)

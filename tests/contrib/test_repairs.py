@@ -14,8 +14,8 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from awa.batch.kinds import KINDS
-from awa.batch.previewing.preview import preview
-from awa.batch.undoing.undo import preview_undo
+from awa.batch.preview.preview import preview
+from awa.batch.submit.undo import preview_undo
 from awa.core.engine.inserting.task_keys import declare_tasks
 from awa.core.errors import ValidationError
 from awa.core.query.advising import remarks

@@ -4,9 +4,9 @@ from typing import Any, TypedDict
 
 from psycopg import AsyncConnection
 
-from awa.batch.controlling import control as batch
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.submit import control as batch
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from awa.cron import service as cron
 from awa.cron.schedule import make_schedule
 from awa.dead_letters import service as dead_letters

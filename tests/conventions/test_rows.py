@@ -7,8 +7,8 @@ from typing import Any, Literal, Union, get_args, get_origin, get_type_hints, is
 import pytest
 
 import awa
-from awa.batch.gates import approval
-from awa.batch.records import read as operations
+from awa.batch.request import approval
+from awa.batch.request.records import read as operations
 from awa.callbacks import service as callbacks
 from awa.core.db.pool import Pool
 from awa.core.errors import NotFound, ValidationError

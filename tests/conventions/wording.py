@@ -18,8 +18,8 @@ from psycopg.conninfo import conninfo_to_dict
 
 from awa.apps.commands.main import app as cli
 from awa.apps.commands.main import main
-from awa.batch.submitting.submit import submit
-from awa.batch.watching.progress import operation_status
+from awa.batch.report.progress import operation_status
+from awa.batch.submit.submit import submit
 from awa.core.errors import AwaError
 from awa.core.options import check_unique_opts
 from awa.core.query.filter import JobFilter

@@ -13,8 +13,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from awa import AsyncClient, Job, RetryAfter, TerminalError
-from awa.batch.previewing import preview as previews
-from awa.batch.undoing import undo as undos
+from awa.batch.preview import preview as previews
+from awa.batch.submit import undo as undos
 from tests.batch.kit import rows, value
 from tests.conventions.walk import ROOT
 from tests.docs.pages import blocks, text_of

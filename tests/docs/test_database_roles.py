@@ -129,8 +129,8 @@ async def test_operator_cannot_rewrite_the_limit_of_a_fleet_operation(granted: s
     async with as_role(granted, "jobs_operator") as client, client.connection() as conn:
         operation = await client.move_queue("b", filter=FILTER)
         parts = {"id": operation["id"], "databases": ["eu", "us"], "max_jobs": 5}
-        await run.count(conn, "submitting/note_parts", {**parts, "left_out": ["us"]})
-        await run.count(conn, "submitting/note_parts", {**parts, "left_out": []})
+        await run.count(conn, "submit/note_parts", {**parts, "left_out": ["us"]})
+        await run.count(conn, "submit/note_parts", {**parts, "left_out": []})
     assert not may(granted, "operator", "UPDATE awa.fleet_operations SET max_jobs = NULL")
     assert not may(granted, "operator", "DELETE FROM awa.fleet_operations")
     assert may(granted, "operator", "DELETE FROM awa.batch_operations")

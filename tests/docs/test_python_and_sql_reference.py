@@ -63,7 +63,7 @@ def test_all_item_reasons_are_documented() -> None:
         (SOURCE / name).read_text()
         for name in (
             "core/schema/functions/lanes/explain_not_waiting.sql",
-            "batch/running/chunk.sql",
+            "batch/run/chunk.sql",
         )
     )
     reasons = set(re.findall(r"THEN '(\w+)'|ELSE '(\w+)' END|id, '(\w+)', NULL", sources))

@@ -2,11 +2,11 @@
 
 import pytest
 
-from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
 from awa.batch.kinds import KINDS
-from awa.batch.running import time_shares
-from awa.batch.selecting.footprint import Footprint
-from awa.batch.selecting.plan import ParsedOperation
+from awa.batch.request.footprint import Footprint
+from awa.batch.request.plan import ParsedOperation
+from awa.batch.request.trial import KINDS_WITHOUT_RUNS
+from awa.batch.run import time_shares
 from tests.batch.kit import add_jobs, new_runner, value
 from tests.growth.meter import Meter
 

@@ -10,7 +10,7 @@ import pytest
 
 import awa
 from awa.apps.worker.claiming import queue_loop
-from awa.batch.submitting.submit import submit
+from awa.batch.submit.submit import submit
 from awa.core.db import run
 from awa.core.engine.working import claim as claiming
 from awa.core.engine.working.claim import UnconfirmedClaim, claim

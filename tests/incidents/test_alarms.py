@@ -5,8 +5,8 @@ from functools import partial
 import psycopg
 import pytest
 
-from awa.batch.gates import approval
-from awa.batch.submitting.submit import submit
+from awa.batch.request import approval
+from awa.batch.submit.submit import submit
 from awa.cron import backfill
 from awa.cron import service as cron
 from awa.queues import service as queues

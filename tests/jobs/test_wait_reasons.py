@@ -6,7 +6,7 @@ from uuid import uuid4
 import httpx
 import pytest
 
-from awa.batch.submitting.submit import submit
+from awa.batch.submit.submit import submit
 from awa.jobs import wait_reasons
 from tests.fixtures.reading import Page
 from tests.rules.kit import create, end, serve, take_ids

@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 import awa
-from awa.batch.submitting.submit import submit
+from awa.batch.submit.submit import submit
 from awa.monitoring.diagnosing import flood_findings, queue_findings
 from awa.monitoring.diagnosing.workflow_findings import about_workflows
 from awa.monitoring.findings import SEPARATE_MAX, report

@@ -14,7 +14,7 @@ from psycopg import AsyncConnection
 from awa.apps.server import serve
 from awa.apps.server.app import create_app
 from awa.batch.api import items
-from awa.batch.watching import progress
+from awa.batch.report import progress
 from awa.monitoring import api as monitoring
 from awa.monitoring import service as monitoring_service
 from awa.toolkit.http import sse

@@ -2,7 +2,7 @@
 
 import pytest
 
-from awa.batch.controlling import control as batch
+from awa.batch.submit import control as batch
 from awa.core.engine.maintaining.maintenance_tasks import record_on_failed_kinds
 from awa.core.engine.observing import statistics
 from awa.core.units.formatting import Count

@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 import awa
-from awa.batch.submitting.submit import submit
+from awa.batch.submit.submit import submit
 from awa.core.engine.observing import statistics
 from awa.core.telemetry.metrics import registry
 from awa.monitoring import service

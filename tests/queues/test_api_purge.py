@@ -7,7 +7,7 @@ import pytest
 from psycopg import AsyncConnection
 
 from awa.batch.api import operations
-from awa.batch.running import retention
+from awa.batch.run import retention
 from tests.fixtures.api import MOVE, TOKENS, NewApi, error_of, fields_of
 
 NOW = "2026-06-01T00:00:00Z"

@@ -4,7 +4,7 @@ import psycopg
 import pytest
 
 import awa
-from awa.batch.previewing.preview import preview
+from awa.batch.preview.preview import preview
 from awa.queues.service import set_enqueue_shards
 from tests.concurrency.stage import Stage
 from tests.fixtures.engine import World

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 import awa
-from awa.batch.previewing.preview import preview
+from awa.batch.preview.preview import preview
 from awa.core.engine.working import runtimes
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import count

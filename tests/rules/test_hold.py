@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from awa.batch.undoing.undo import preview_undo
+from awa.batch.submit.undo import preview_undo
 from awa.core.errors import UniqueConflict
 from awa.rules import maintenance_tasks, service
 from tests.batch import kit as batch

@@ -3,8 +3,8 @@
 import pytest
 from psycopg.types.json import Jsonb
 
-from awa.batch.controlling import control
-from awa.batch.submitting.submit import submit
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
 from awa.core.errors import ValidationError
 from tests.batch import kit as batch
 from tests.rules.kit import create, held, serve, take_ids
@@ -67,7 +67,7 @@ async def test_kind_that_changes_ended_jobs_refuses_to_hold_them(world):
 
 
 async def test_scan_finds_jobs_that_a_rule_holds_behind_its_back(world, runner, monkeypatch):
-    from awa.batch.running.scan import Scan
+    from awa.batch.run.scan import Scan
 
     jobs = await world.enqueue(3)
     await create(world, "hold", kind="k")

@@ -8,7 +8,7 @@ import pytest
 from psycopg.types.json import Jsonb
 
 import awa
-from awa.batch.previewing.preview import preview
+from awa.batch.preview.preview import preview
 from awa.core.query.filter import JobFilter
 from awa.monitoring.diagnosing import diagnosis
 from awa.rules import maintenance_tasks

@@ -5,7 +5,7 @@ from uuid import uuid4
 import pytest
 
 import awa as package
-from awa.batch.undoing.undo import preview_undo, undo
+from awa.batch.submit.undo import preview_undo, undo
 from awa.core.errors import NotFound
 from tests.rules.kit import create, end, serve
 

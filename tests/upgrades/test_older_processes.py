@@ -2,7 +2,7 @@
 
 import pytest
 
-from awa.batch.submitting.submit import submit
+from awa.batch.submit.submit import submit
 from tests.batch.kit import add_jobs, jobs_by, value
 from tests.upgrades.releases import OLDER_COMMIT, PROGRAM, RELEASES, Version, check_out
 

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import awa
-from awa.batch.previewing.preview import preview
+from awa.batch.preview.preview import preview
 from awa.core.settings import Settings
 from awa.testing import drain
 from awa.workflows.maintenance_tasks import do_chores

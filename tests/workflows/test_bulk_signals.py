@@ -3,8 +3,8 @@
 import pytest
 
 import awa
-from awa.batch.previewing.preview import preview
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.submit.submit import submit
 from awa.core.query.redaction.masking import Mask
 from awa.core.query.redaction.stored_filters import masked_spec
 from awa.testing import drain

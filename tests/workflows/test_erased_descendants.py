@@ -3,11 +3,11 @@
 import pytest
 
 import awa
-from awa.batch.controlling import control
-from awa.batch.previewing.preview import preview
-from awa.batch.records import read
-from awa.batch.running import step_sizes
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.request.records import read
+from awa.batch.run import step_sizes
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
 from awa.testing import drain
 from tests.batch.kit import check_sums, operate, run_to_end, value
 from tests.workflows.shop import open_shop

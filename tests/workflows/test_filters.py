@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 import awa
-from awa.batch.previewing.preview import preview
+from awa.batch.preview.preview import preview
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import sample, walk
 from awa.core.query.searching import search

@@ -3,8 +3,8 @@
 import pytest
 
 import awa
-from awa.batch.previewing.outline import jobs_to_change
-from awa.batch.undoing.undo import preview_undo
+from awa.batch.preview.outline import jobs_to_change
+from awa.batch.submit.undo import preview_undo
 from awa.core.settings import Settings
 from awa.testing import drain
 from awa.workflows.maintenance_tasks import do_chores

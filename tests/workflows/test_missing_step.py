@@ -6,7 +6,7 @@ import pytest
 from psycopg import sql
 
 import awa
-from awa.batch.selecting import missing_step
+from awa.batch.request import missing_step
 from awa.core.db import run
 from tests.batch.kit import run_to_end, value
 from tests.workflows.reruns import FLOW, complete, open_orders

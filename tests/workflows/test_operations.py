@@ -3,9 +3,9 @@
 import pytest
 
 import awa
-from awa.batch.controlling import control
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import preview_undo, undo
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import preview_undo, undo
 from awa.core.settings import Settings
 from awa.jobs.change import reschedule_job
 from awa.jobs.edit import edit_job_args

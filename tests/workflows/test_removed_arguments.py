@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 import pytest
 
 import awa
-from awa.batch.previewing.preview import preview
+from awa.batch.preview.preview import preview
 from awa.core.engine.inserting.task_keys import publish_keys
 from awa.core.query.redaction.masking import hidden_in_output
 from awa.jobs import read

@@ -6,8 +6,8 @@ from contextlib import suppress
 import pytest
 
 import awa
-from awa.batch.previewing.preview import preview
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.submit.submit import submit
 from awa.testing import drain
 from tests.batch.kit import run_to_end, value
 from tests.workflows.reruns import FAILED, FLOW, SPEC, fail, open_orders, order

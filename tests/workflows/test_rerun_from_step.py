@@ -7,9 +7,9 @@ import shlex
 import pytest
 
 import awa
-from awa.batch.previewing.preview import preview
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import preview_undo
+from awa.batch.preview.preview import preview
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import preview_undo
 from awa.testing import drain
 from tests.batch.kit import delete_ended, rows, run_to_end, value
 from tests.workflows.reruns import FLOW, complete, open_orders, repeated, rerun

@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 
 from awa import SignalTimedOut, TerminalError, ValidationError, receive
-from awa.batch.previewing.preview import preview
+from awa.batch.preview.preview import preview
 from awa.testing import drain
 from tests.batch.kit import delete_ended
 from tests.fixtures.suggestions import suggested

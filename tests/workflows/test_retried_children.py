@@ -117,7 +117,7 @@ async def test_commands_offer_to_retry_the_dead_letter(shop, awa, follow, nested
     await follow(
         shown.out + shown.err,
         "Retry it first" if source == "preview" else "and then the workflow",
-        source="batch/advice/relatives.py",
+        source="batch/preview/advice/relatives.py",
         changes=[letter],
         runner=shop.runner,
     )

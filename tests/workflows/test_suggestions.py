@@ -7,8 +7,8 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 from awa import SignalTimedOut, receive
-from awa.batch.consequences import flows
-from awa.batch.previewing.preview import preview
+from awa.batch.preview.preview import preview
+from awa.batch.request.consequences import flows
 from awa.testing import drain
 from tests.workflows.reruns import FLOW, open_orders, rerun
 from tests.workflows.shop import later
@@ -66,7 +66,7 @@ async def test_retry_for_some_children_spares_other_failed_workflows(
     await follow(
         text,
         "these workflows",
-        source="batch/consequences/flows.py",
+        source="batch/request/consequences/flows.py",
         changes=workflows[:named],
         runner=shop.runner,
     )

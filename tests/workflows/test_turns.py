@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from awa.batch.previewing.preview import preview
+from awa.batch.preview.preview import preview
 from awa.testing import drain
 from tests.batch.kit import rows, value
 from tests.fixtures.engine import World

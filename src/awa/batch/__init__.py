@@ -5,42 +5,42 @@ from typing import TYPE_CHECKING
 from awa.core import lazy
 
 if TYPE_CHECKING:
-    from awa.batch.advice.running_jobs import THREAD_GOES_ON
-    from awa.batch.advice.taken_jobs import from_queue as jobs_taken_from_queue
-    from awa.batch.advice.taken_jobs import from_rule as jobs_taken_from_rule
-    from awa.batch.advice.unpreviewed import of_job as consequences_of_job
-    from awa.batch.advice.unpreviewed import of_rule as consequences_of_rule
     from awa.batch.cli.bulk_options import read_repeated
     from awa.batch.cli.preview import outline_lines
-    from awa.batch.consequences.change import skipped_by_rules
-    from awa.batch.controlling.control import update_gauges
     from awa.batch.direct import Bulk, Result
-    from awa.batch.gates.approval import in_words as approval_in_words
-    from awa.batch.gates.trial import in_words as trial_in_words
     from awa.batch.kinds import KINDS, Kind
     from awa.batch.kinds.argument_mismatches import ArgumentMismatch, CallForm, misfits_of_call
     from awa.batch.kinds.effects import Effect
     from awa.batch.operation import throttle_in_words
-    from awa.batch.previewing.outline import outline as preview_outline
-    from awa.batch.previewing.preview import PreviewOptions
-    from awa.batch.previewing.preview import preview_jobs as preview_operation
-    from awa.batch.records.short_ids import complete as complete_id
+    from awa.batch.preview.advice.running_jobs import THREAD_GOES_ON
+    from awa.batch.preview.advice.taken_jobs import from_queue as jobs_taken_from_queue
+    from awa.batch.preview.advice.taken_jobs import from_rule as jobs_taken_from_rule
+    from awa.batch.preview.advice.unpreviewed import of_job as consequences_of_job
+    from awa.batch.preview.advice.unpreviewed import of_rule as consequences_of_rule
+    from awa.batch.preview.outline import outline as preview_outline
+    from awa.batch.preview.preview import PreviewOptions
+    from awa.batch.preview.preview import preview_jobs as preview_operation
+    from awa.batch.request.approval import in_words as approval_in_words
+    from awa.batch.request.consequences.change import skipped_by_rules
+    from awa.batch.request.queue_limits import check as check_queue_limits
+    from awa.batch.request.records.short_ids import complete as complete_id
+    from awa.batch.request.trial import in_words as trial_in_words
+    from awa.batch.request.wording import headline, reason_in_words, result
     from awa.batch.rows import Consequence, Move, Times
-    from awa.batch.running.trial import FLEET
-    from awa.batch.selecting.queue_limits import check as check_queue_limits
-    from awa.batch.submitting.drift import PlanDrifted
-    from awa.batch.wording import headline, reason_in_words, result
+    from awa.batch.run.trial import FLEET
+    from awa.batch.submit.control import update_gauges
+    from awa.batch.submit.drift import PlanDrifted
 else:
     __getattr__, __dir__ = lazy.exports(
         globals(),
         {
             "awa.batch.cli.bulk_options": ["read_repeated"],
             "awa.batch.cli.preview": ["outline_lines"],
-            "awa.batch.consequences.change": ["skipped_by_rules"],
-            "awa.batch.controlling.control": ["update_gauges"],
+            "awa.batch.request.consequences.change": ["skipped_by_rules"],
+            "awa.batch.submit.control": ["update_gauges"],
             "awa.batch.direct": ["Bulk", "Result"],
-            "awa.batch.gates.approval": ["in_words as approval_in_words"],
-            "awa.batch.gates.trial": ["in_words as trial_in_words"],
+            "awa.batch.request.approval": ["in_words as approval_in_words"],
+            "awa.batch.request.trial": ["in_words as trial_in_words"],
             "awa.batch.kinds": ["KINDS", "Kind"],
             "awa.batch.kinds.argument_mismatches": [
                 "ArgumentMismatch",
@@ -49,23 +49,23 @@ else:
             ],
             "awa.batch.kinds.effects": ["Effect"],
             "awa.batch.operation": ["throttle_in_words"],
-            "awa.batch.previewing.outline": ["outline as preview_outline"],
-            "awa.batch.previewing.preview": ["PreviewOptions", "preview_jobs as preview_operation"],
-            "awa.batch.advice.running_jobs": ["THREAD_GOES_ON"],
-            "awa.batch.advice.taken_jobs": [
+            "awa.batch.preview.outline": ["outline as preview_outline"],
+            "awa.batch.preview.preview": ["PreviewOptions", "preview_jobs as preview_operation"],
+            "awa.batch.preview.advice.running_jobs": ["THREAD_GOES_ON"],
+            "awa.batch.preview.advice.taken_jobs": [
                 "from_queue as jobs_taken_from_queue",
                 "from_rule as jobs_taken_from_rule",
             ],
-            "awa.batch.advice.unpreviewed": [
+            "awa.batch.preview.advice.unpreviewed": [
                 "of_job as consequences_of_job",
                 "of_rule as consequences_of_rule",
             ],
-            "awa.batch.records.short_ids": ["complete as complete_id"],
+            "awa.batch.request.records.short_ids": ["complete as complete_id"],
             "awa.batch.rows": ["Consequence", "Move", "Times"],
-            "awa.batch.running.trial": ["FLEET"],
-            "awa.batch.selecting.queue_limits": ["check as check_queue_limits"],
-            "awa.batch.submitting.drift": ["PlanDrifted"],
-            "awa.batch.wording": ["headline", "reason_in_words", "result"],
+            "awa.batch.run.trial": ["FLEET"],
+            "awa.batch.request.queue_limits": ["check as check_queue_limits"],
+            "awa.batch.submit.drift": ["PlanDrifted"],
+            "awa.batch.request.wording": ["headline", "reason_in_words", "result"],
         },
     )
 

@@ -13,14 +13,14 @@ from time import monotonic
 from typing import Any, Final
 from uuid import UUID, uuid4
 
-from awa.batch.controlling import control
-from awa.batch.gates import approval
 from awa.batch.operation import FINAL_OPERATION_STATES, operation_from_row
-from awa.batch.records import read
+from awa.batch.report.outages import outlasting
+from awa.batch.request import approval
+from awa.batch.request.records import read
 from awa.batch.rows import Operation
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submission import Options, Submission, submission_of
-from awa.batch.watching.outages import outlasting
+from awa.batch.run.runner import Runner
+from awa.batch.submit import control
+from awa.batch.submit.submission import Options, Submission, submission_of
 from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection

@@ -5,12 +5,12 @@ from uuid import UUID
 
 from psycopg.types.json import Jsonb
 
-from awa.batch.controlling import control
-from awa.batch.gates import approval
 from awa.batch.kinds.base import Kind
-from awa.batch.records import read
-from awa.batch.running import retention
-from awa.batch.submitting.delays import NO_LEADER
+from awa.batch.request import approval
+from awa.batch.request.records import read
+from awa.batch.run import retention
+from awa.batch.submit import control
+from awa.batch.submit.delays import NO_LEADER
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine.working import runtimes

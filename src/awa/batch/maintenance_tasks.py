@@ -1,6 +1,6 @@
 """The leader's work for batch operations, apart from running them."""
 
-from awa.batch.running import retention
+from awa.batch.run import retention
 from awa.core.engine.maintaining.leases import MaintenanceTask
 from awa.core.settings import Settings
 

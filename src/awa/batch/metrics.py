@@ -25,7 +25,7 @@ async def count_operations(conn: Connection, only: UUID | None = None) -> None:
 
     The leader counts them all, because commands and SQL have no metrics of their own.
     """
-    for row in await run.rows(conn, "running/meter", {"id": only}):
+    for row in await run.rows(conn, "run/meter", {"id": only}):
         if row["is_end"]:
             FINALIZED.add(1, row["op_kind"], row["state"])
         else:

@@ -17,7 +17,7 @@ class TrialError(TypedDict):
 
 
 class TrialProgress(TypedDict, total=False):
-    """The fields that a trial gains while it runs. `gates/trial.py` explains them."""
+    """The fields that a trial gains while it runs. `request/trial.py` explains them."""
 
     shared: bool  # the operation has parts in other databases
     sample: list[int]

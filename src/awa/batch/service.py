@@ -10,18 +10,16 @@ from uuid import UUID
 
 from pydantic import Field
 
-from awa.batch import holds
-from awa.batch.advice.general import with_limit
-from awa.batch.continuing.continuation import Continuation
-from awa.batch.controlling import approval_decisions, control
-from awa.batch.counting import list_reports
-from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
-from awa.batch.previewing import lists
-from awa.batch.previewing.preview import preview_jobs
-from awa.batch.records import held_jobs, parts, read
-from awa.batch.records.arguments import shown_sample
-from awa.batch.records.later_outcomes import Since, since
-from awa.batch.records.parts import (
+from awa.batch.preview import lists
+from awa.batch.preview.advice.general import with_limit
+from awa.batch.preview.counting import list_reports
+from awa.batch.preview.preview import preview_jobs
+from awa.batch.request import holds, plan
+from awa.batch.request.plan import Count, Plan, PlanSubject
+from awa.batch.request.records import held_jobs, parts, read
+from awa.batch.request.records.arguments import shown_sample
+from awa.batch.request.records.later_outcomes import Since, since
+from awa.batch.request.records.parts import (
     grouped,
     operation_of,
     outage_hint,
@@ -30,14 +28,14 @@ from awa.batch.records.parts import (
     total,
     whole,
 )
-from awa.batch.records.short_ids import by_short_id
+from awa.batch.request.records.short_ids import by_short_id
+from awa.batch.request.trial import KINDS_WITHOUT_RUNS
 from awa.batch.rows import Event, Hold, Item, Operation, Preview, Unmatched
-from awa.batch.selecting import plan
-from awa.batch.selecting.plan import Count, Plan, PlanSubject
-from awa.batch.submitting import delays
-from awa.batch.submitting.submission import Options, submission_of
-from awa.batch.submitting.submit import FleetSubmission
-from awa.batch.undoing.undo import preview_restored, search_of, undo_submission
+from awa.batch.submit import approval_decisions, control, delays
+from awa.batch.submit.continuation import Continuation
+from awa.batch.submit.submission import Options, submission_of
+from awa.batch.submit.submit import FleetSubmission
+from awa.batch.submit.undo import preview_restored, search_of, undo_submission
 from awa.core.checks import JOB_ID_MAX, PAGE_DEFAULT_ROWS
 from awa.core.db import run
 from awa.core.db.run import Connection, Row

@@ -7,7 +7,7 @@ from typing import Final
 from uuid import UUID, uuid4
 
 from awa.apps.client.client import AsyncClient
-from awa.batch.running.runner import Runner
+from awa.batch.run.runner import Runner
 from awa.core.db import run
 from awa.core.db.run import Row
 from awa.core.engine.maintaining.leases import LeaseGuard

@@ -8,8 +8,8 @@ import pytest
 
 import awa
 from awa.batch import service
-from awa.batch.running.steps import StepContext
-from awa.batch.running.trial import judge_parts
+from awa.batch.run.steps import StepContext
+from awa.batch.run.trial import judge_parts
 from awa.core.engine.maintaining.leases import LeaseGuard
 from tests.apps.fleet.conftest import Line, fill, sql
 from tests.apps.fleet.operations import MAIL, by_database

@@ -8,10 +8,10 @@ import pytest
 
 import awa
 from awa.batch import service
-from awa.batch.previewing.outline import outline
-from awa.batch.submitting.submit import submit
-from awa.batch.submitting.turns import Rivals
-from awa.batch.watching import webhook
+from awa.batch.preview.outline import outline
+from awa.batch.report import webhook
+from awa.batch.submit.submit import submit
+from awa.batch.submit.turns import Rivals
 from awa.core.query.redaction.masking import Mask, masking
 from tests.apps.fleet.conftest import Line, fill
 from tests.apps.fleet.operations import MAIL, by_database
@@ -169,7 +169,7 @@ async def test_repeated_request_completes_an_interrupted_submission(
         return await fleet.move_queue("slow", filter=MAIL, idempotency_key="k")
 
     with monkeypatch.context() as patch:
-        patch.setattr("awa.batch.counting.limit.shares", cut_between_the_rounds)
+        patch.setattr("awa.batch.preview.counting.limit.shares", cut_between_the_rounds)
         first = await submit()
     assert (list(first["unreachable"]), first["missing"]) == (["us"], [])
     line.repair()

@@ -3,7 +3,7 @@
 import pytest
 
 import awa
-from awa.batch.records.parts import as_known
+from awa.batch.request.records.parts import as_known
 from tests.apps.fleet.conftest import Line, fill
 from tests.apps.fleet.operations import MAIL
 

@@ -16,7 +16,7 @@ from psycopg_pool import AsyncConnectionPool
 import awa
 from awa.apps.maintenance.leader import Timing
 from awa.apps.maintenance.maintenance import Maintenance
-from awa.batch.submitting.submit import submit
+from awa.batch.submit.submit import submit
 from awa.core.db import run
 from awa.core.db.migrate import migrate
 from awa.core.db.pool import Pool, connect, make_pool

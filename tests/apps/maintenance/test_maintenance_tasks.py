@@ -9,9 +9,9 @@ import pytest
 from psycopg import AsyncConnection
 
 from awa.apps.maintenance.maintenance import maintenance_tasks
-from awa.batch.controlling import control as batch
-from awa.batch.running import retention
-from awa.batch.submitting.submit import submit
+from awa.batch.run import retention
+from awa.batch.submit import control as batch
+from awa.batch.submit.submit import submit
 from awa.callbacks import service as callbacks
 from awa.core.engine.maintaining import clock
 from awa.core.engine.maintaining import maintenance_tasks as engine

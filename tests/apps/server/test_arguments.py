@@ -10,8 +10,8 @@ import pytest
 
 from awa import AsyncClient
 from awa.batch.api.models import PreviewRequest
-from awa.batch.records.read import get
-from awa.batch.submitting.submit import submit
+from awa.batch.request.records.read import get
+from awa.batch.submit.submit import submit
 from awa.core.db.pool import Pool
 from awa.core.engine.change import get_job
 from awa.core.query.filter import JobFilter

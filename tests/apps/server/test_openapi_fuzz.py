@@ -27,7 +27,7 @@ from schemathesis.specs.openapi.checks import (
 )
 
 from awa.apps.server.serve import serve_until
-from awa.batch.submitting.submit import submit
+from awa.batch.submit.submit import submit
 from awa.cron import service as cron
 from awa.cron.schedule import make_schedule
 from awa.dead_letters import service as dead_letters

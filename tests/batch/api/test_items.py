@@ -12,7 +12,7 @@ import pytest
 from psycopg import AsyncConnection
 
 from awa.batch.api import items as items_api
-from awa.batch.records import read
+from awa.batch.request.records import read
 from awa.core.formats.tables import unprotected
 from tests.fixtures.api import MOVE, NewApi, error_of, fields_of
 

@@ -7,7 +7,7 @@ import httpx
 import pytest
 from psycopg import AsyncConnection
 
-from awa.batch.submitting import submit
+from awa.batch.submit import submit
 from tests.batch.kit import add_jobs, new_runner, pool_of, run_to_end
 from tests.fixtures.api import TOKENS, NewApi, error_of, fields_of
 

@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 import httpx
 import pytest
 
-from awa.batch.selecting import plan
+from awa.batch.request import plan
 from tests.fixtures.site import WAIT_S, Site
 
 
@@ -111,5 +111,7 @@ async def test_preview_shows_only_a_measured_duration(site: Site, monkeypatch, i
         "set_priority.priority": "1",
         "check": "1",
     }
-    monkeypatch.setattr("awa.batch.counting.count.estimate", AsyncMock(return_value=estimate))
+    monkeypatch.setattr(
+        "awa.batch.preview.counting.count.estimate", AsyncMock(return_value=estimate)
+    )
     assert ("It takes about" in await page_of(site, **fields)) == is_measured

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from awa.batch import wording
+from awa.batch.request import wording
 from awa.core.query.searching import search, search_text
 
 NOON = datetime(2026, 6, 1, 12, tzinfo=UTC)

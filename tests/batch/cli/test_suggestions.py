@@ -8,9 +8,9 @@ import pytest
 
 from awa.apps.commands import bench
 from awa.batch.kinds import other_states
-from awa.batch.previewing.outline import outline
-from awa.batch.previewing.preview import preview
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.outline import outline
+from awa.batch.preview.preview import preview
+from awa.batch.submit.submit import submit
 from tests.batch.kit import WORK, add_jobs, add_scheduled, operate, rows, run_to_end, value
 from tests.batch.trials import advance, sampled, work
 from tests.fixtures.suggestions import suggested

@@ -7,7 +7,7 @@ import pytest
 from psycopg.types.json import Jsonb
 
 from awa.batch.cli import render
-from awa.batch.submitting.submit import submit
+from awa.batch.submit.submit import submit
 from awa.toolkit.cli import output
 from tests.batch.kit import WORK, add_jobs, lead
 

@@ -8,9 +8,9 @@ import pytest
 
 import awa
 from awa.batch import KINDS
-from awa.batch.consequences.table import TABLE
-from awa.batch.previewing.preview import preview
-from awa.batch.undoing.undo import preview_undo
+from awa.batch.preview.preview import preview
+from awa.batch.request.consequences.table import TABLE
+from awa.batch.submit.undo import preview_undo
 from awa.core.query.searching import search
 from tests.batch.consequences.scenes import EXTRA, HOUR, SCENES, Application, Place
 from tests.batch.kit import new_runner, operate, undone

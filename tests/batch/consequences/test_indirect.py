@@ -8,10 +8,10 @@ from psycopg import sql
 from psycopg.types.json import Jsonb
 
 import awa
-from awa.batch.gates import approval
-from awa.batch.previewing.preview import preview
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import preview_undo, undo
+from awa.batch.preview.preview import preview
+from awa.batch.request import approval
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import preview_undo, undo
 from awa.core.db import run
 from awa.testing import drain
 from tests.batch.kinds.states import end
@@ -103,7 +103,7 @@ async def test_jobs_that_cannot_be_checked_in_time_wait(conn, runner, monkeypatc
         await conn.execute("SET LOCAL statement_timeout = 200")
         await run.rows_of(conn, sql.SQL("SELECT pg_sleep(60)"), {})
 
-    monkeypatch.setattr("awa.batch.selecting.consequence_counts.stopped", too_slow)
+    monkeypatch.setattr("awa.batch.request.consequence_counts.stopped", too_slow)
     await conn.execute(EXPIRING, [3_600])
     await approval.set_policy(conn, kinds=["cancel"])
     assert await waits(conn, runner, "reschedule", {"shift_seconds": 60})

@@ -11,13 +11,13 @@ import pytest
 
 import awa
 from awa.batch import KINDS, Effect
-from awa.batch.consequences.change import cases_of
-from awa.batch.consequences.table import TABLE
 from awa.batch.kinds.undo import Undo
-from awa.batch.previewing.preview import preview
-from awa.batch.selecting import consequence_counts as count
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import preview_undo
+from awa.batch.preview.preview import preview
+from awa.batch.request import consequence_counts as count
+from awa.batch.request.consequences.change import cases_of
+from awa.batch.request.consequences.table import TABLE
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import preview_undo
 from awa.core.query.ties import COLUMNS, HARMLESS_KEYS, TIES
 from awa.rules.defining.actions import ACTIONS
 from awa.testing import drain

@@ -2,7 +2,7 @@
 
 import pytest
 
-from awa.batch.running.runner import Runner
+from awa.batch.run.runner import Runner
 from awa.core.db.errors import is_transient
 
 

@@ -15,8 +15,8 @@ import pytest
 import awa
 from awa.batch.kinds import calls
 from awa.batch.kinds.argument_mismatches import CallForm, misfits_of_call
-from awa.batch.previewing.outline import outline
-from awa.batch.previewing.preview import preview
+from awa.batch.preview.outline import outline
+from awa.batch.preview.preview import preview
 from awa.core.engine.inserting.task_keys import publish_keys
 from awa.core.query.redaction.masking import DEFAULT_MASK, masking
 from awa.core.query.searching import search

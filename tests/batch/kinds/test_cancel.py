@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from awa.batch.previewing.preview import preview
-from awa.batch.running.runner import Runner
-from awa.batch.undoing.undo import preview_undo
+from awa.batch.preview.preview import preview
+from awa.batch.run.runner import Runner
+from awa.batch.submit.undo import preview_undo
 from awa.core.engine import change as engine
 from tests.batch.kit import (
     Conn,

@@ -2,9 +2,9 @@
 
 import pytest
 
-from awa.batch.previewing.preview import preview
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.run.runner import Runner
+from awa.batch.submit.submit import submit
 from awa.core.errors import ValidationError
 from tests.batch.kit import Conn, add_jobs, check_sums, jobs_by, operate, run_to_end, undone
 from tests.fixtures.engine import World

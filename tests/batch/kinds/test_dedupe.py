@@ -2,10 +2,10 @@
 
 import pytest
 
-from awa.batch.gates import approval
-from awa.batch.previewing.preview import preview
-from awa.batch.records import read
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.request import approval
+from awa.batch.request.records import read
+from awa.batch.submit.submit import submit
 from awa.core.engine.inserting.enqueue import enqueue_many
 from awa.core.errors import Forbidden, ValidationError
 from awa.core.query.redaction.masking import DEFAULT_MASK, masking

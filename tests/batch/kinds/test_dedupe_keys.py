@@ -3,8 +3,8 @@
 import pytest
 from psycopg.types.json import Jsonb
 
-from awa.batch.previewing.preview import preview
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.submit.submit import submit
 from awa.core.errors import ValidationError
 from tests.batch.kit import WORK, add_jobs, check_sums, operate, run_to_end, value
 

@@ -5,13 +5,13 @@ from typing import Any
 
 import pytest
 
-from awa.batch import wording
 from awa.batch.kinds.edit_args import EditArgs
-from awa.batch.previewing.preview import preview
-from awa.batch.records import read
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import preview_undo
+from awa.batch.preview.preview import preview
+from awa.batch.request import wording
+from awa.batch.request.records import read
+from awa.batch.run.runner import Runner
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import preview_undo
 from awa.core.engine.inserting.enqueue import enqueue_many
 from awa.core.engine.inserting.task_keys import publish_keys
 from awa.core.errors import Forbidden, ValidationError

@@ -4,10 +4,10 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from awa.batch.previewing.preview import preview
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import preview_undo, undo
+from awa.batch.preview.preview import preview
+from awa.batch.run.runner import Runner
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import preview_undo, undo
 from awa.core.engine import change as engine
 from awa.core.errors import Conflict
 from tests.batch.kinds.states import add_letters, add_one_in_each_state, everything, fail

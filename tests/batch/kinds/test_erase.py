@@ -10,14 +10,14 @@ import pytest
 from psycopg.conninfo import make_conninfo
 from psycopg.types.json import Jsonb
 
-from awa.batch import wording
-from awa.batch.controlling import control
-from awa.batch.counting import list_reports
-from awa.batch.previewing.preview import preview
-from awa.batch.records import read
-from awa.batch.running.retention import purge
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.counting import list_reports
+from awa.batch.preview.preview import preview
+from awa.batch.request import wording
+from awa.batch.request.records import read
+from awa.batch.run.retention import purge
+from awa.batch.run.runner import Runner
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
 from awa.core.engine.maintaining import statistics_task
 from awa.core.errors import ValidationError
 from awa.embedded.binaries import PostgresBinaries, find_binaries

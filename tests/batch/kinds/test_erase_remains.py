@@ -5,8 +5,8 @@ import json
 import pytest
 from psycopg.types.json import Jsonb
 
-from awa.batch import wording
-from awa.batch.running import step_sizes
+from awa.batch.request import wording
+from awa.batch.run import step_sizes
 from awa.core.errors import Conflict, NotFound
 from awa.cron import service as schedules
 from tests.batch.kinds.states import jobs_in_every_state

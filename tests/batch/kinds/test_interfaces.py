@@ -6,10 +6,10 @@ import httpx
 import pytest
 
 import awa
-from awa.batch.controlling import control
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
-from awa.batch.watching import webhook
+from awa.batch.report import webhook
+from awa.batch.run.runner import Runner
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
 from awa.core.db.pool import Pool
 from tests.batch.kinds.states import end, jobs_in_every_state
 from tests.batch.kit import Conn, add_jobs, rows, run_to_end, value

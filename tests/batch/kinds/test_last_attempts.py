@@ -5,12 +5,12 @@ from datetime import timedelta
 
 import pytest
 
-from awa.batch import wording
-from awa.batch.controlling import control
-from awa.batch.previewing.preview import preview
-from awa.batch.running import retention, scan
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import preview_undo
+from awa.batch.preview.preview import preview
+from awa.batch.request import wording
+from awa.batch.run import retention, scan
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import preview_undo
 from tests.batch.kit import (
     WORK,
     add_jobs,

@@ -4,13 +4,13 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from awa.batch import wording
-from awa.batch.previewing.preview import preview
-from awa.batch.records import read
-from awa.batch.records.later_outcomes import since
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import preview_undo
+from awa.batch.preview.preview import preview
+from awa.batch.request import wording
+from awa.batch.request.records import read
+from awa.batch.request.records.later_outcomes import since
+from awa.batch.run.runner import Runner
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import preview_undo
 from awa.core.db.pool import Pool
 from awa.core.errors import AwaError
 from tests.batch.kinds.states import end, jobs_in_every_state

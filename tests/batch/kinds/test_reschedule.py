@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from awa.batch.kinds import get
-from awa.batch.previewing.preview import preview
-from awa.batch.running.runner import Runner
+from awa.batch.preview.preview import preview
+from awa.batch.run.runner import Runner
 from awa.core.errors import ValidationError
 from awa.core.options import RUN_AT_LAST
 from tests.batch.kit import (

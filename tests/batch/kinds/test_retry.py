@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from awa.batch.previewing.preview import preview
-from awa.batch.running.runner import Runner
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.run.runner import Runner
+from awa.batch.submit.submit import submit
 from awa.core.engine import change as engine
 from awa.dead_letters import service as dead_letters
 from tests.batch.kinds.states import add_one_in_each_state, fail

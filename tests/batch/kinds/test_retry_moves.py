@@ -3,10 +3,10 @@
 import pytest
 
 import awa
-from awa.batch.gates import approval
-from awa.batch.previewing.preview import preview
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import preview_undo
+from awa.batch.preview.preview import preview
+from awa.batch.request import approval
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import preview_undo
 from awa.testing import drain
 from tests.batch.kinds.states import add_one_in_each_state, end, everything, fail
 from tests.batch.kit import (

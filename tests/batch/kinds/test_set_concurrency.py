@@ -3,9 +3,9 @@
 import pytest
 
 from awa.batch.kinds.set_concurrency import SetConcurrency
-from awa.batch.previewing.preview import preview
-from awa.batch.records import read
-from awa.batch.undoing.undo import preview_undo
+from awa.batch.preview.preview import preview
+from awa.batch.request.records import read
+from awa.batch.submit.undo import preview_undo
 from awa.core.errors import ValidationError
 from tests.batch.kinds.states import jobs_in_every_state
 from tests.batch.kit import operate, pictures, rows, undone, value

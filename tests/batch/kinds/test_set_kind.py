@@ -5,10 +5,10 @@ import pytest
 from psycopg.types.json import Jsonb
 
 import awa
-from awa.batch.previewing.preview import preview
-from awa.batch.records import read
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import preview_undo
+from awa.batch.preview.preview import preview
+from awa.batch.request.records import read
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import preview_undo
 from awa.core.engine.inserting import unique
 from awa.core.errors import ValidationError
 from awa.core.options import check_unique_opts

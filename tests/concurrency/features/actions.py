@@ -12,8 +12,8 @@ import awa
 from awa.apps.worker.attempts.attempt import Attempt
 from awa.apps.worker.reporting.finisher import Finisher
 from awa.batch.kinds.base import KINDS
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import preview_undo, undo
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import preview_undo, undo
 from awa.core.engine.concurrency_keys import admit_waiting
 from awa.core.engine.working.claim import claim
 from awa.monitoring.diagnosing.diagnosis import examine

@@ -5,10 +5,10 @@ Further operations select jobs by `operation:` and `is:copy`.
 
 from dataclasses import replace
 
-from awa.batch.continuing.continuation import submit_continuation
 from awa.batch.kinds.base import KINDS
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.submit.continuation import submit_continuation
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from tests.batch.kit import check_sums, rows
 from tests.concurrency.features import promises
 from tests.concurrency.features.actions import ITEMS, Episode

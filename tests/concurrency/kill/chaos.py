@@ -16,9 +16,9 @@ from uuid import UUID
 
 import pytest
 
-from awa.batch.controlling import control as batch
-from awa.batch.submitting.submit import submit
-from awa.batch.undoing.undo import undo
+from awa.batch.submit import control as batch
+from awa.batch.submit.submit import submit
+from awa.batch.submit.undo import undo
 from awa.core.engine.change import retry_jobs
 from awa.core.engine.inserting.enqueue import enqueue_many
 from awa.core.errors import Conflict

@@ -41,7 +41,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a chunk checks the kind again after a rename",
-        (Rewrite("running/change", "TRUE AND EXISTS (", "TRUE AND false AND EXISTS ("),),
+        (Rewrite("run/change", "TRUE AND EXISTS (", "TRUE AND false AND EXISTS ("),),
         races.test_operation_skips_a_job_that_was_renamed_since_the_listing,
     ),
     Mutation(

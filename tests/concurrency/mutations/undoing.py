@@ -38,7 +38,7 @@ MUTATIONS = (
         "an item stores the job's position after the change",
         (
             Rewrite(
-                "running/change",
+                "run/change",
                 "lane_seq = result.lane_seq",
                 "lane_seq = item.lane_seq",
             ),
@@ -70,14 +70,14 @@ MUTATIONS = (
     ),
     Mutation(
         "a purge checks for an undo under its lock",
-        (Rewrite("running/expire", NOT_UNDONE, "\n), gone"),),
+        (Rewrite("run/expire", NOT_UNDONE, "\n), gone"),),
         races.test_operation_is_not_deleted_if_its_undo_commits_before_the_purge_locks_it,
     ),
     Mutation(
         "a purge records that it has begun",
         (
             Rewrite(
-                "running/expire",
+                "run/expire",
                 "coalesce(o.purge_began_at, clock_timestamp())",
                 "NULL",
             ),

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from psycopg import AsyncConnection
 
-from awa.batch.controlling import control
-from awa.batch.submitting.submit import submit
+from awa.batch.submit import control
+from awa.batch.submit.submit import submit
 from awa.core.db.convert import Converted, convert_to_lanes
 from awa.core.db.migrate import check_schema, migrate, storage_of
 from awa.core.errors import Conflict, DatabaseError

@@ -57,13 +57,13 @@ async def test_advisory_locks_do_not_close_the_barriers(world: World, pool: Pool
     assert term is not None
     async with pool.connection() as step, step.transaction(), pool.connection() as other:
         await LeaseGuard(term.holder, term.fence).enter(step)
-        await run.row(step, "running/switch_shared")
+        await run.row(step, "run/switch_shared")
         # The barriers still exclude a new leader and a hold.
         candidate = {"name": "maintenance", "holder": term.holder, "idle_ms": 60_000}
         assert not await run.value(other, "maintenance/close_barrier", candidate)
         await other.execute("SET lock_timeout = 10")
         with pytest.raises(awa.DatabaseError, match="lock timeout"):
-            await run.row(other, "controlling/switch_alone")
+            await run.row(other, "submit/switch_alone")
 
 
 async def test_holder_of_the_migration_lock_is_reported(connect: Connect) -> None:
@@ -76,7 +76,7 @@ async def test_own_locks_are_not_foreign(world: World, connect: Connect, pool: P
     assert term is not None
     await world.enqueue()
     await world.limit(max_running=5)
-    await run.row(await connect(autocommit=False), "controlling/switch_alone")
+    await run.row(await connect(autocommit=False), "submit/switch_alone")
     async with world.rolled_back():
         await LeaseGuard(term.holder, term.fence).enter(world.conn)
         await world.enqueue_keyed()

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 from psycopg import AsyncConnection
 
-from awa.batch.controlling import control as operations
-from awa.batch.submitting.submit import submit
+from awa.batch.submit import control as operations
+from awa.batch.submit.submit import submit
 from awa.core.db import run
 from awa.core.engine.inserting.enqueue import enqueue_one
 from awa.core.engine.working import runtimes

@@ -6,7 +6,7 @@ import pickle
 
 import pytest
 
-from awa.batch.previewing.preview import preview
+from awa.batch.preview.preview import preview
 from awa.core.errors import Forbidden
 from awa.core.query.filter import JobFilter
 from awa.core.query.redaction.masking import NO_MASK, masking

@@ -2,8 +2,8 @@
 
 import pytest
 
-from awa.batch.previewing.preview import preview
-from awa.batch.submitting.submit import submit
+from awa.batch.preview.preview import preview
+from awa.batch.submit.submit import submit
 from awa.core.errors import ValidationError
 from awa.core.query.filter import JobFilter
 from awa.core.query.json_path import keys_named

@@ -10,7 +10,7 @@ from random import Random
 import pytest
 from psycopg import sql
 
-from awa.batch.selecting import unchecked
+from awa.batch.request import unchecked
 from awa.core.checks import JOB_ID_MAX
 from awa.core.db import run
 from awa.core.db.pool import connection

@@ -6,7 +6,7 @@ from contextlib import nullcontext
 import pytest
 
 import awa as package
-from awa.batch.submitting.delays import NO_LEADER
+from awa.batch.submit.delays import NO_LEADER
 from awa.core.errors import ValidationError
 from awa.core.query.advising import remarks
 from awa.queues import service as queues

@@ -10,7 +10,7 @@ from rich.padding import Padding
 from rich.text import Text
 
 from awa.batch.cli.preview import outline_lines
-from awa.batch.previewing.outline import Note, Outline
+from awa.batch.preview.outline import Note, Outline
 from awa.core.command import Command
 from awa.core.errors import Conflict
 from awa.core.logs import Log

@@ -20,8 +20,8 @@ from awa.apps.demo.processes import Children
 from awa.batch.cli.preview import preview_page
 from awa.batch.cli.render import result_page
 from awa.batch.operation import FINAL_OPERATION_STATES
-from awa.batch.previewing import preview as previews
-from awa.batch.records.short_ids import short
+from awa.batch.preview import preview as previews
+from awa.batch.request.records.short_ids import short
 from awa.batch.rows import Operation
 from awa.core.db import run
 from awa.core.db.migrate import migrate

@@ -9,8 +9,8 @@ from uuid import UUID
 from awa.apps.maintenance.leader import Leader, Term, Timing
 from awa.apps.maintenance.rounds import TERM_END_GRACE_S, Rounds, cancel_all, leader_sleeper
 from awa.batch import maintenance_tasks as batch
-from awa.batch.running.runner import Runner
-from awa.batch.watching import webhook
+from awa.batch.report import webhook
+from awa.batch.run.runner import Runner
 from awa.callbacks import maintenance_tasks as callbacks
 from awa.core.db.pool import Pool
 from awa.core.db.run import Borrow

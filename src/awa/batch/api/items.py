@@ -8,13 +8,13 @@ from fastapi import Header, Query, Request, Response
 from pydantic import BaseModel, Field
 
 from awa.batch import rows, service
-from awa.batch.counting import list_reports
 from awa.batch.operation import ItemState
-from awa.batch.records import read
-from awa.batch.records.short_ids import resolve
+from awa.batch.preview.counting import list_reports
+from awa.batch.report import progress
+from awa.batch.report.progress import Progress
+from awa.batch.request.records import read
+from awa.batch.request.records.short_ids import resolve
 from awa.batch.rows import Item
-from awa.batch.watching import progress
-from awa.batch.watching.progress import Progress
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.formats.tables import CSV, NDJSON
 from awa.toolkit.http.access import Right, needs

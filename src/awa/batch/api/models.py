@@ -21,9 +21,9 @@ from pydantic import (
 )
 
 from awa.batch import rows
-from awa.batch.gates.trial import JOBS_DEFAULT, MIN_SUCCESS_DEFAULT, SAMPLE_MAX_JOBS
 from awa.batch.kinds.base import KINDS, UNDO, Kind
 from awa.batch.operation import OperationState, SubmitOptions
+from awa.batch.request.trial import JOBS_DEFAULT, MIN_SUCCESS_DEFAULT, SAMPLE_MAX_JOBS
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.query.filter import aware_datetime
 from awa.core.states import JobState

@@ -20,14 +20,14 @@ from awa.batch.api.models import (
     SubmitRequest,
     UndoRequest,
 )
-from awa.batch.continuing.continuation import preview_continuation, submit_continuation
 from awa.batch.kinds.base import KINDS
 from awa.batch.kinds.undo import undo_spec
 from awa.batch.operation import OperationState, operation_changes
-from awa.batch.previewing.preview import preview
-from awa.batch.running import retention
-from awa.batch.submitting.submit import confirm_hold, submit
-from awa.batch.undoing.undo import located, preview_undo, undo
+from awa.batch.preview.preview import preview
+from awa.batch.run import retention
+from awa.batch.submit.continuation import preview_continuation, submit_continuation
+from awa.batch.submit.submit import confirm_hold, submit
+from awa.batch.submit.undo import located, preview_undo, undo
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.errors import invalid_field
 from awa.core.logs import Log

@@ -6,11 +6,11 @@ import typer
 from rich.console import Group
 from rich.text import Text
 
-from awa.batch import fleet, service, wording
+from awa.batch import fleet, service
 from awa.batch.cli.control import OperationId
 from awa.batch.cli.flags import Follow, Reason
 from awa.batch.cli.render import watch
-from awa.batch.gates import approval
+from awa.batch.request import approval, wording
 from awa.core.units import times
 from awa.core.units.formatting import exact_span
 from awa.toolkit.cli.flags import Yes

@@ -17,7 +17,7 @@ from awa.batch.cli.equivalent_command import KINDS_WITH_COMMAND, command_name
 from awa.batch.cli.flags import SubmitFlags, rare_option
 from awa.batch.cli.submit import preview_operation, submit_operation
 from awa.batch.kinds import Kind
-from awa.batch.selecting.plan import ParsedOperation
+from awa.batch.request.plan import ParsedOperation
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.command import Command
 from awa.core.query.searching import search_text

@@ -8,11 +8,12 @@ from typing import Annotated
 
 import typer
 
-from awa.batch import service, wording
+from awa.batch import service
 from awa.batch.cli.flags import Reason
 from awa.batch.cli.wait_reasons import held_words
 from awa.batch.operation import Rate, operation_changes
-from awa.batch.records import held_jobs
+from awa.batch.request import wording
+from awa.batch.request.records import held_jobs
 from awa.core.command import Command
 from awa.core.options import UNCHANGED
 from awa.core.units.numbers import whole_number

@@ -14,12 +14,12 @@ from awa.batch.cli import submit as cli
 from awa.batch.cli.bulk_options import SpecOption, options_of_kind
 from awa.batch.cli.flags import SubmitFlags
 from awa.batch.cli.questions import NothingToChange
-from awa.batch.gates import approval
 from awa.batch.kinds import Kind, get
-from awa.batch.previewing.preview import preview
+from awa.batch.preview.preview import preview
+from awa.batch.request import approval
+from awa.batch.request.plan import ParsedOperation
 from awa.batch.rows import Operation
-from awa.batch.selecting.plan import ParsedOperation
-from awa.batch.submitting.submit import jobs_for_policy
+from awa.batch.submit.submit import jobs_for_policy
 from awa.core.errors import NotConfirmed, TooSlow, ValidationError
 from awa.core.units.formatting import quantity
 from awa.toolkit.cli.output import Output

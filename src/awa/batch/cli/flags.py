@@ -6,8 +6,8 @@ from typing import Annotated
 
 import typer
 
-from awa.batch.gates.trial import SAMPLE_MAX_JOBS, read_trial
 from awa.batch.operation import SubmitOptions
+from awa.batch.request.trial import SAMPLE_MAX_JOBS, read_trial
 from awa.core.checks import PRIORITY_DEFAULT, ROWS_PER_SECOND_MAX, check_reason
 from awa.toolkit.cli.flags import Yes
 from awa.toolkit.cli.values import start_time, wrong

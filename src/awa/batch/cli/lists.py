@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from awa.batch import service
-from awa.batch.counting import list_reports
+from awa.batch.preview.counting import list_reports
 from awa.batch.rows import Preview
 from awa.core.formats.files import written
 from awa.toolkit.cli.output import Output

@@ -19,15 +19,15 @@ from awa.batch.cli.submit import (
     refuse_unattended,
     show_preview,
 )
-from awa.batch.continuing.continuation import preview_continuation, submit_continuation
-from awa.batch.counting import estimate
 from awa.batch.operation import FINAL_OPERATION_STATES
-from awa.batch.previewing.outline import jobs_to_change, with_fixed_search
-from awa.batch.records import chains
-from awa.batch.records.short_ids import short
-from awa.batch.records.undo_advice import UndoScope
+from awa.batch.preview.counting import estimate
+from awa.batch.preview.outline import jobs_to_change, with_fixed_search
+from awa.batch.request.records import chains
+from awa.batch.request.records.short_ids import short
+from awa.batch.request.records.undo_advice import UndoScope
 from awa.batch.rows import Preview
-from awa.batch.undoing import undo as undos
+from awa.batch.submit import undo as undos
+from awa.batch.submit.continuation import preview_continuation, submit_continuation
 from awa.core.command import Command
 from awa.core.errors import Conflict, NotConfirmed
 from awa.core.query.searching.filter_arguments import search_words

@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final, Literal
 
 import typer
 
-from awa.batch import fleet, service, wording
+from awa.batch import fleet, service
 from awa.batch.cli import approvals, control, next_steps, render, wait_reasons
 from awa.batch.cli import submit as cli
 from awa.batch.cli.control import OperationId
@@ -14,7 +14,8 @@ from awa.batch.cli.flags import Flags, Follow
 from awa.batch.cli.lists import unmatched
 from awa.batch.cli.submit import bound, confirm_and_submit
 from awa.batch.operation import ItemState, OperationState
-from awa.batch.watching import unmatched_values
+from awa.batch.report import unmatched_values
+from awa.batch.request import wording
 from awa.core.units.formatting import brief, quantity
 from awa.toolkit.cli.flags import Limit, Yes
 from awa.toolkit.cli.fleet import DATABASE_COLUMN

@@ -9,11 +9,11 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from awa.batch import wording
-from awa.batch.counting.estimate import is_founded
 from awa.batch.kinds.move_queue import MoveQueue
-from awa.batch.previewing.facts import Fact
-from awa.batch.previewing.outline import Note, Outline, outline
+from awa.batch.preview.counting.estimate import is_founded
+from awa.batch.preview.facts import Fact
+from awa.batch.preview.outline import Note, Outline, outline
+from awa.batch.request import wording
 from awa.batch.rows import Estimate, Preview
 from awa.core.units.formatting import format_span, quantity
 from awa.toolkit.cli.output import Output

@@ -5,14 +5,14 @@ from collections.abc import Awaitable, Callable
 import typer
 from rich.console import Group
 
-from awa.batch import wording
 from awa.batch.cli.preview import outline_lines, preview_page
 from awa.batch.cli.turn_choice import TurnChoice
 from awa.batch.kinds.base import KINDS, Verb, get
-from awa.batch.previewing.outline import Outline, jobs_to_change, needing_consent, outline
+from awa.batch.preview.outline import Outline, jobs_to_change, needing_consent, outline
+from awa.batch.request import wording
+from awa.batch.request.plan import Count
 from awa.batch.rows import Consequence, Preview
-from awa.batch.selecting.plan import Count
-from awa.batch.submitting.drift import offer_remaining
+from awa.batch.submit.drift import offer_remaining
 from awa.core.errors import NotConfirmed
 from awa.core.units.formatting import quantity
 from awa.core.warning_codes import Code, Coded

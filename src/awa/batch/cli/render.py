@@ -10,26 +10,26 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from awa.batch import service, wording
+from awa.batch import service
 from awa.batch.cli import wait_reasons
 from awa.batch.cli.equivalent_command import bulk_words
-from awa.batch.erasing.remains import has_left_jobs
-from awa.batch.gates import approval, trial
 from awa.batch.operation import (
     FINAL_OPERATION_STATES,
     OperationState,
     changes_in_words,
 )
-from awa.batch.records import arrivals, chains, held_jobs, repairs, taken, undo_period
-from awa.batch.records.follow_ups import FollowUp, Unfinished
-from awa.batch.records.later_outcomes import Since
-from awa.batch.records.parts import as_known, parts_of, stopped
-from awa.batch.records.short_ids import short
+from awa.batch.report import repairs, taken, undo_period, unmatched_values
+from awa.batch.report.follow_ups import FollowUp, Unfinished
+from awa.batch.report.outages import outlasting
+from awa.batch.report.progress import TRIAL
+from awa.batch.request import approval, trial, wording
+from awa.batch.request.records import arrivals, chains, held_jobs
+from awa.batch.request.records.later_outcomes import Since
+from awa.batch.request.records.parts import as_known, parts_of, stopped
+from awa.batch.request.records.short_ids import short
+from awa.batch.request.remains import has_left_jobs
 from awa.batch.rows import Event, Hold, Operation
-from awa.batch.undoing.undo import why_not_undoable
-from awa.batch.watching import unmatched_values
-from awa.batch.watching.outages import outlasting
-from awa.batch.watching.progress import TRIAL
+from awa.batch.submit.undo import why_not_undoable
 from awa.core.command import Command
 from awa.core.errors import AwaError, TooSlow, ValidationError
 from awa.core.json import to_text

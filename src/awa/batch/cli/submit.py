@@ -11,7 +11,7 @@ from typing import Annotated, Any, Final, cast
 import orjson
 import typer
 
-from awa.batch import kinds, service, wording
+from awa.batch import kinds, service
 from awa.batch.cli.equivalent_command import bulk_words
 from awa.batch.cli.flags import All, Flags, SubmitFlags
 from awa.batch.cli.lists import save_unmatched
@@ -19,20 +19,20 @@ from awa.batch.cli.preview import preview_page
 from awa.batch.cli.questions import ask, ask_separately, within
 from awa.batch.cli.render import missing_lines, watch
 from awa.batch.cli.turn_choice import TurnChoice
-from awa.batch.counting import estimate
-from awa.batch.gates import approval
-from awa.batch.gates.trial import new_trial
 from awa.batch.kinds.base import KINDS
-from awa.batch.previewing import preview as previews
-from awa.batch.previewing.outline import leaving_out, with_fixed_search
-from awa.batch.records import held_jobs
-from awa.batch.records.short_ids import short
+from awa.batch.preview import preview as previews
+from awa.batch.preview.counting import estimate
+from awa.batch.preview.outline import leaving_out, with_fixed_search
+from awa.batch.request import approval, wording
+from awa.batch.request.plan import Count, ParsedOperation
+from awa.batch.request.records import held_jobs
+from awa.batch.request.records.short_ids import short
+from awa.batch.request.trial import new_trial
 from awa.batch.rows import Consequence, Operation, Preview
-from awa.batch.selecting.plan import Count, ParsedOperation
-from awa.batch.submitting import delays
-from awa.batch.submitting import submit as submissions
-from awa.batch.submitting.drift import PlanDrifted
-from awa.batch.submitting.submission import empty_filter
+from awa.batch.submit import delays
+from awa.batch.submit import submit as submissions
+from awa.batch.submit.drift import PlanDrifted
+from awa.batch.submit.submission import empty_filter
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.command import Command
 from awa.core.engine.confirm import unconfirmed_warning

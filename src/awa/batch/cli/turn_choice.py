@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 
 from awa.batch.rows import Preview
-from awa.batch.submitting.submission import Options
-from awa.batch.submitting.turns import Rivals
+from awa.batch.submit.submission import Options
+from awa.batch.submit.turns import Rivals
 from awa.toolkit.cli.output import Output, choose
 
 

@@ -3,10 +3,10 @@
 from collections import defaultdict
 from collections.abc import Sequence
 
-from awa.batch.records.short_ids import short
+from awa.batch.report import statuses
+from awa.batch.report.progress import FROZEN
+from awa.batch.request.records.short_ids import short
 from awa.batch.rows import Hold, Operation
-from awa.batch.watching import statuses
-from awa.batch.watching.progress import FROZEN
 from awa.toolkit.cli.output import short_time
 from awa.toolkit.cli.session import Session
 

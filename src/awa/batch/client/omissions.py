@@ -3,8 +3,8 @@
 from typing import Any, Final
 
 from awa.batch import kinds
-from awa.batch.previewing.preview import preview
-from awa.batch.records.parts import stopped
+from awa.batch.preview.preview import preview
+from awa.batch.request.records.parts import stopped
 from awa.batch.rows import Operation
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.query.advising import remarks

@@ -23,10 +23,10 @@ from awa.toolkit.client import ClientBase
 if TYPE_CHECKING:
     from awa.batch import service
     from awa.batch.client import omissions
-    from awa.batch.watching import outages
+    from awa.batch.report import outages
 else:
     omissions = lazy.module("awa.batch.client.omissions")
-    outages = lazy.module("awa.batch.watching.outages")
+    outages = lazy.module("awa.batch.report.outages")
     service = lazy.module("awa.batch.service")
 
 

@@ -13,10 +13,8 @@ from awa.toolkit.client import ClientBase
 
 if TYPE_CHECKING:
     from awa.batch.client import omissions
-    from awa.batch.continuing import continuation
-    from awa.batch.previewing import preview
-    from awa.batch.submitting import submit
-    from awa.batch.undoing import undo
+    from awa.batch.preview import preview
+    from awa.batch.submit import continuation, submit, undo
     from awa.core.query.filter import JobFilter
     from awa.core.warning_codes import with_plain_warnings
     from awa.toolkit import selection
@@ -24,10 +22,10 @@ else:
     with_plain_warnings = lazy.name("awa.core.warning_codes", "with_plain_warnings")
     omissions = lazy.module("awa.batch.client.omissions")
     selection = lazy.module("awa.toolkit.selection")
-    preview = lazy.module("awa.batch.previewing.preview")
-    continuation = lazy.module("awa.batch.continuing.continuation")
-    submit = lazy.module("awa.batch.submitting.submit")
-    undo = lazy.module("awa.batch.undoing.undo")
+    preview = lazy.module("awa.batch.preview.preview")
+    continuation = lazy.module("awa.batch.submit.continuation")
+    submit = lazy.module("awa.batch.submit.submit")
+    undo = lazy.module("awa.batch.submit.undo")
     JobFilter = lazy.hint("awa.core.query.filter", "JobFilter")
 
 Filter: TypeAlias = JobFilter | Mapping[str, Any] | str | None

@@ -97,7 +97,7 @@ SELECT k.name
 
 
 -- name: sample_duplicates
--- As selecting/sample, with the id of the job that is kept in the place of each.
+-- As request/sample, with the id of the job that is kept in the place of each.
 SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS args, k.tags,
        k.run_at, k.kept_id
   FROM (SELECT j.id, j.kind, j.queue, j.state, j.priority, j.args, j.tags, j.run_at, j.kept_id

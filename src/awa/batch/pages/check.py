@@ -13,12 +13,10 @@ from uuid import UUID
 
 from fastapi import Request, Response
 
-from awa.batch import fleet, holds, service, wording
+from awa.batch import fleet, service
 from awa.batch.api.operations import confirmed, options_of
 from awa.batch.cli.equivalent_command import bulk_words
-from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
 from awa.batch.kinds.base import Kind
-from awa.batch.overlapping.rivals import TurnUndecided
 from awa.batch.pages import python_code, turn_field
 from awa.batch.pages.form import (
     OPTION_FIELDS,
@@ -29,11 +27,14 @@ from awa.batch.pages.form import (
     trial_option,
 )
 from awa.batch.pages.turn_field import TURN_FIELD
-from awa.batch.previewing.outline import Outline, jobs_to_change, outline
+from awa.batch.preview.outline import Outline, jobs_to_change, outline
+from awa.batch.request import holds, wording
+from awa.batch.request.plan import Count, Plan, PlanExpired, PlanSubject, tokens_in
+from awa.batch.request.rivals import TurnUndecided
+from awa.batch.request.trial import KINDS_WITHOUT_RUNS
 from awa.batch.rows import Operation, Preview
-from awa.batch.selecting.plan import Count, Plan, PlanExpired, PlanSubject, tokens_in
-from awa.batch.submitting.drift import Drift, PlanDrifted, drift_between, offer_remaining
-from awa.batch.submitting.turns import Rivals
+from awa.batch.submit.drift import Drift, PlanDrifted, drift_between, offer_remaining
+from awa.batch.submit.turns import Rivals
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.command import Command
 from awa.core.db.run import Row

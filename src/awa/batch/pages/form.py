@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from awa.batch import holds
-from awa.batch.gates.trial import new_trial, read_trial
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.kinds.effects import Effect
+from awa.batch.request import holds
+from awa.batch.request.trial import new_trial, read_trial
 from awa.core.checks import check_priority, check_rows_per_second
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.query.filter import JobFilter

@@ -8,12 +8,12 @@ from fastapi import APIRouter, Request, Response
 
 from awa.batch import fleet, service
 from awa.batch.api.items import unmatched_file
-from awa.batch.counting import list_reports
 from awa.batch.pages import check, last_list
 from awa.batch.pages.form import OperationForm, read_operation
 from awa.batch.pages.new import show_form
-from awa.batch.previewing.preview import preview
-from awa.batch.records.parts import refuse_old_ids
+from awa.batch.preview.counting import list_reports
+from awa.batch.preview.preview import preview
+from awa.batch.request.records.parts import refuse_old_ids
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.formats.files import File
 from awa.core.lists.cells import TOO_LARGE_HINT, UPLOAD_LIMITS

@@ -2,12 +2,13 @@
 
 from fastapi import APIRouter, Request, Response
 
-from awa.batch import kinds, service, wording
+from awa.batch import kinds, service
 from awa.batch.api.models import MissingRequest
 from awa.batch.api.operations import preview_missing, submit_missing
 from awa.batch.pages.check import PLAN_FIELD, Check
 from awa.batch.pages.next_steps import why_not_continue
-from awa.batch.previewing.outline import jobs_to_change, with_fixed_search
+from awa.batch.preview.outline import jobs_to_change, with_fixed_search
+from awa.batch.request import wording
 from awa.core.errors import Conflict
 from awa.core.units.formatting import quantity
 from awa.toolkit.console.pages import PageRoute, go, is_confirmed, must_be_typed

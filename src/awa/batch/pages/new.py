@@ -11,21 +11,21 @@ from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
-from awa.batch import fleet, wording
+from awa.batch import fleet
 from awa.batch.api.operations import check_may_submit
-from awa.batch.counting import list_reports
-from awa.batch.gates import approval
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.kinds.effects import Effect
 from awa.batch.pages import check as pages
 from awa.batch.pages import last_list
 from awa.batch.pages.check import Check, Refusal, form_context, submit_checked, submit_commands
 from awa.batch.pages.form import OperationForm, read_operation
-from awa.batch.previewing.outline import leaving_out, needing_consent
-from awa.batch.previewing.preview import preview
+from awa.batch.preview.counting import list_reports
+from awa.batch.preview.outline import leaving_out, needing_consent
+from awa.batch.preview.preview import preview
+from awa.batch.request import approval, wording
+from awa.batch.request.plan import ParsedOperation
 from awa.batch.rows import Operation, Preview
-from awa.batch.selecting.plan import ParsedOperation
-from awa.batch.submitting.submit import submit
+from awa.batch.submit.submit import submit
 from awa.core.db.reading import bounded
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.query.advising import near_matches, reruns

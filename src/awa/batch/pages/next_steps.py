@@ -10,12 +10,12 @@ from awa.batch.kinds.base import KINDS
 from awa.batch.kinds.undo import undo_spec
 from awa.batch.operation import ACTIVE_OPERATION_STATES
 from awa.batch.pages.form import PRIVATE_FIELDS
-from awa.batch.previewing.outline import jobs_to_change
-from awa.batch.records import arrivals
-from awa.batch.records.chains import ChainStep, OperationChain
-from awa.batch.records.follow_ups import FollowUp
-from awa.batch.records.short_ids import short
-from awa.batch.records.undo_advice import Advice, UndoScope
+from awa.batch.preview.outline import jobs_to_change
+from awa.batch.report.follow_ups import FollowUp
+from awa.batch.request.records import arrivals
+from awa.batch.request.records.chains import ChainStep, OperationChain
+from awa.batch.request.records.short_ids import short
+from awa.batch.request.records.undo_advice import Advice, UndoScope
 from awa.batch.rows import Operation, Preview
 from awa.core.query.listed import with_named_ids
 from awa.core.query.searching import search_text

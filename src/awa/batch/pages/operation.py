@@ -9,7 +9,7 @@ from uuid import UUID
 
 from fastapi import APIRouter, Request, Response
 
-from awa.batch import service, wording
+from awa.batch import service
 from awa.batch.api.models import OperationChange
 from awa.batch.api.operations import (
     approve_operation,
@@ -18,8 +18,6 @@ from awa.batch.api.operations import (
     hold_operations,
     reject_operation,
 )
-from awa.batch.controlling.control import Author
-from awa.batch.gates import approval, trial
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.operation import operation_changes
 from awa.batch.pages.check import Snippet, continuation_commands, submit_commands, undo_commands
@@ -30,12 +28,14 @@ from awa.batch.pages.next_steps import (
     rule_for_arrivals,
     why_not_continue,
 )
-from awa.batch.records import arrivals, chains, held_jobs, read, repairs, taken, undo_period
-from awa.batch.records.parts import as_known
+from awa.batch.report import repairs, statuses, taken, undo_period, unmatched_values
+from awa.batch.report.progress import OperationStatus
+from awa.batch.request import approval, trial, wording
+from awa.batch.request.records import arrivals, chains, held_jobs, read
+from awa.batch.request.records.parts import as_known
 from awa.batch.rows import Hold, Item, Operation
-from awa.batch.undoing.undo import why_not_undoable
-from awa.batch.watching import statuses, unmatched_values
-from awa.batch.watching.progress import OperationStatus
+from awa.batch.submit.control import Author
+from awa.batch.submit.undo import why_not_undoable
 from awa.core.checks import check_reason
 from awa.core.db.run import Connection
 from awa.core.errors import NotFound, TooSlow, ValidationError

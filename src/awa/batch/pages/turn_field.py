@@ -4,8 +4,8 @@ from typing import Final
 
 import pydantic
 
-from awa.batch.submitting.submission import Options
-from awa.batch.submitting.turns import Rivals
+from awa.batch.submit.submission import Options
+from awa.batch.submit.turns import Rivals
 from awa.core.errors import invalid_field
 from awa.toolkit.http.forms import Form
 

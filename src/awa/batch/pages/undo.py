@@ -8,24 +8,25 @@ from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
-from awa.batch import holds, kinds, service, wording
+from awa.batch import kinds, service
 from awa.batch.api.operations import check_may_continue
-from awa.batch.continuing.continuation import (
-    Continuation,
-    preview_continuation,
-    submit_continuation,
-)
 from awa.batch.kinds.base import UNDO
 from awa.batch.kinds.undo import undo_spec
 from awa.batch.pages import check as pages
 from awa.batch.pages.check import Refusal, form_context, submit_checked
 from awa.batch.pages.next_steps import after_undo
-from awa.batch.previewing.outline import with_fixed_search
-from awa.batch.records import chains
-from awa.batch.records.parts import as_known
+from awa.batch.preview.outline import with_fixed_search
+from awa.batch.request import holds, wording
+from awa.batch.request.plan import PlanSubject
+from awa.batch.request.records import chains
+from awa.batch.request.records.parts import as_known
 from awa.batch.rows import Preview
-from awa.batch.selecting.plan import PlanSubject
-from awa.batch.undoing.undo import preview_undo, undo
+from awa.batch.submit.continuation import (
+    Continuation,
+    preview_continuation,
+    submit_continuation,
+)
+from awa.batch.submit.undo import preview_undo, undo
 from awa.core.errors import Conflict, TooSlow, ValidationError
 from awa.core.query.searching import search, search_text
 from awa.toolkit.console.pages import PageRoute

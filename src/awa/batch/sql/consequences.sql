@@ -1,4 +1,4 @@
--- Functions for the conditions in batch/consequences. They only predict, and lock nothing.
+-- Functions for the conditions in batch/request/consequences. They only predict, and lock nothing.
 
 -- Returns the unique key that a job has to take for a change, or null if it needs no new one.
 -- index: the indexes of awa.stored_keys

@@ -1,4 +1,4 @@
--- The checks of a trial. The runner carries it out: see batch/gates/trial.py.
+-- The checks of a trial. The runner carries it out: see batch/request/trial.py.
 
 -- Returns the document of a new trial, or null for null. Raises an error for an invalid one.
 CREATE OR REPLACE FUNCTION awa.new_trial(p_op_kind text, p_trial jsonb) RETURNS jsonb

@@ -1,4 +1,4 @@
--- For how long an operation waits for another one. batch/running/order.py begins the waits, and
+-- For how long an operation waits for another one. batch/run/order.py begins the waits, and
 -- stores them in `waits_for`. There are two sorts:
 --
 --   reason       the other operation

@@ -21,10 +21,11 @@ from django.template.response import TemplateResponse
 from django.urls import path, reverse
 from django.utils.timezone import get_current_timezone
 
-from awa.batch import headline, holds, kinds, preview_outline
-from awa.batch.previewing.preview import preview
-from awa.batch.records.read import operations_page
-from awa.batch.submitting.submit import submit
+from awa.batch import headline, kinds, preview_outline
+from awa.batch.preview.preview import preview
+from awa.batch.request import holds
+from awa.batch.request.records.read import operations_page
+from awa.batch.submit.submit import submit
 from awa.bridge.django import conninfo_of
 from awa.contrib.django import stopped_keys
 from awa.contrib.django.models import Job, Queue

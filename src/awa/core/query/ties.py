@@ -1,7 +1,7 @@
 """Ties: relationships between a job and other features, such as a rule that holds the job.
 
-Each tie is a value of the search terms `is:` and `-is:`. `batch/consequences` says what each effect
-of an operation means for it. After a change, `make schema` renews `rules/sql/ties.sql`.
+Each tie is a value of the search terms `is:` and `-is:`. `batch/request/consequences` says what
+each effect of an operation means for it. After a change, `make schema` renews `rules/sql/ties.sql`.
 """
 
 from dataclasses import KW_ONLY, dataclass

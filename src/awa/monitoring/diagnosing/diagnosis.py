@@ -111,18 +111,18 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
         **crash_findings.queries(),
         "rates": statistics.sums("queue", None, statistics.NOW_S),
         "limits": Query("monitoring/rate_limits", {}, _by_queue),
-        "hold": Query("controlling/present_hold", {}, first),
+        "hold": Query("submit/present_hold", {}, first),
         "rules": rules.active_query(),
         "cold_start": Query(
             "diagnosing/cold_start", {"start_s": COLD_START_S, "max_rows": LIMITED_MAX_ROWS}, only
         ),
         "rule_values": rules.states_query(),
         "troubled_rules": rules.troubled_query(),
-        "notice": Query("watching/failed_notice", {}, first),
+        "notice": Query("report/failed_notice", {}, first),
         "receivers": Query("notifying/failing_receivers", {}, list),
-        "gates": Query("gates/at_gates", {}, list),
+        "gates": Query("request/at_gates", {}, list),
         "stalled_holds": Query("records/stalled_holds", {"idle_s": HOLD_IDLE_MAX_S}, list),
-        "throttled": Query("running/throttled", {}, list),
+        "throttled": Query("run/throttled", {}, list),
         "follow_ups": Query(
             "monitoring/pending_follow_ups",
             {"stale_s": stale_after_s, "limit": FOLLOW_UPS_MAX_ROWS},

@@ -11,8 +11,8 @@ from awa.batch import kinds
 from awa.batch.client import OperationMethods, omissions
 from awa.batch.operation import SubmitOptions
 from awa.batch.rows import BulkPreview, Operation, Preview
-from awa.batch.submitting import repeats, submit
-from awa.batch.submitting.submission import Options
+from awa.batch.submit import repeats, submit
+from awa.batch.submit.submission import Options
 from awa.core import lazy
 from awa.core.errors import (
     FieldProblem,

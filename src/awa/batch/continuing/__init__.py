@@ -1,1 +1,0 @@
-"""Continue an operation with its remaining jobs."""

@@ -1,1 +1,0 @@
-"""What a person decides about a stored operation: approve, pause, resume, change or cancel it."""

@@ -1,1 +1,0 @@
-"""The work that an erasure needs beyond its chunks."""

@@ -1,1 +1,0 @@
-"""The gates that an operation may have to pass: an approval, and a trial."""

@@ -1,0 +1,137 @@
+"""Count and sample a given set of jobs in one database, for an operation or an undo."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, replace
+
+from awa.batch.preview.counting import groups, moves, reselected, sample, times
+from awa.batch.preview.counting.estimate import estimate
+from awa.batch.preview.counting.tally import BREAKDOWN_MAX_VALUES, Tally
+from awa.batch.request import approval, indirect_stops, plan
+from awa.batch.request import consequence_counts as cases
+from awa.batch.request.candidates import Candidates, Counts
+from awa.batch.request.consequences.change import Change
+from awa.batch.request.descendants import count_descendants
+from awa.batch.request.plan import Bound, PlanSubject
+from awa.batch.rows import Preview
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.query.redaction.stored_filters import masked_spec
+from awa.core.settings import PlanLimits
+
+
+@dataclass(frozen=True, slots=True)
+class _Totals:
+    """The counts of a change: in all, by group and by consequence."""
+
+    count: plan.Count
+    bound: Bound
+    grouped: groups.Groups
+    counted: list[cases.Counted]
+
+    @property
+    def has_estimated_skips(self) -> bool:
+        """True if skips were found in a sample, because looking up each job would take too long."""
+        return any(
+            case.is_estimate and case.jobs and case.applied.case.skips for case in self.counted
+        )
+
+
+async def count(
+    conn: Connection,
+    subject: PlanSubject,
+    change: Change,
+    jobs: Candidates,
+    ineligible: Callable[[groups.Groups], Awaitable[Counts | None]],
+    *,
+    plan_limits: PlanLimits | None,
+    max_ms: int,
+    unchecked: int = 0,
+) -> Tally:
+    """Count these jobs, and sign the counts as a plan token.
+
+    `ineligible` receives the counted groups, and returns the other jobs by reason.
+    """
+    async with jobs.reading(conn, max_ms, "nothing was changed"):
+        totals = await _totals(conn, change, jobs)
+        token, token_expires_at = await plan.make(
+            conn,
+            subject,
+            replace(totals.count, unchecked=unchecked),
+            totals.bound,
+            plan_limits or PlanLimits(),
+        )
+        descendants, why = await _count_for_policy(conn, subject, change, jobs)
+        unskipped, changing = await _without_skipped(conn, change, jobs, totals)
+        queue_moves = await moves.read(conn, change, changing)
+        # An edit marks the jobs that it skips.
+        to_sample = jobs if change.spec.changes_args else unskipped
+        first_jobs = await sample.read(conn, change, to_sample, has_skips=totals.count.skipped > 0)
+        duration = await estimate(conn, subject.op_kind, totals.count.changing)
+        reasons = await ineligible(totals.grouped)
+        again = 0 if change.is_rule else await reselected.count(conn, change.spec, subject.filter)
+
+    summary: Preview = {
+        "op_kind": subject.op_kind,
+        "filter": subject.filter.to_json(),
+        "spec": masked_spec(subject.spec),
+        "total_matched": totals.count.jobs,
+        "noop": totals.count.noop,
+        "skipped": totals.count.skipped,
+        "consequences": [],
+        "descendants": descendants,
+        "unchecked": unchecked,
+        "prefetched": 0,
+        "reselected": again,
+        "sample": first_jobs,
+        "breakdown": {
+            dimension: dict(list(totals.grouped.by(dimension).items())[:BREAKDOWN_MAX_VALUES])
+            for dimension in groups.DIMENSIONS
+        },
+        "moves": queue_moves,
+        "times": times.of_groups([] if totals.has_estimated_skips else changing),
+        "ineligible": reasons,
+        "uncounted_states": [],
+        "estimate": duration,
+        "cost": "index",
+        "costs": [],
+        "requires_allow_all": False,
+        "warnings": [],
+        "plan_token": token,
+        "plan_expires_at": token_expires_at,
+    }
+    return Tally(summary, change, jobs, totals.counted, changing, why)
+
+
+async def _totals(conn: Connection, change: Change, jobs: Candidates) -> _Totals:
+    """Count the jobs in groups, and then those to which a consequence applies."""
+    counted_at = await run.value(conn, "db/now")
+    grouped = await groups.read(conn, change, jobs, hints=jobs.before_comparison is None)
+    counted = await cases.count(conn, change, jobs, grouped.by("hints"), grouped.count.jobs)
+    with_skips = replace(grouped.count, skipped=cases.skipped(counted, grouped.count))
+    is_undo = change.filter is None  # which gains no jobs, and so needs no bound
+    bound = Bound() if is_undo else replace(grouped.bound, counted_at=counted_at)
+    return _Totals(with_skips, bound, grouped, counted)
+
+
+async def _count_for_policy(
+    conn: Connection, subject: PlanSubject, change: Change, jobs: Candidates
+) -> tuple[int | None, str | None]:
+    """Return the descendants that a policy or an erasure counts, and why they need approval."""
+    has_policy = await approval.policy(conn) is not None
+    if not (has_policy or change.spec.erases_records):
+        return None, None
+    descendants = await count_descendants(conn, subject, jobs.read)
+    if change.is_rule or not has_policy:
+        return descendants, None
+    return descendants, await indirect_stops.reason(conn, subject, jobs, descendants)
+
+
+async def _without_skipped(
+    conn: Connection, change: Change, jobs: Candidates, totals: _Totals
+) -> tuple[Candidates, list[Row]]:
+    """Return the jobs that aren't known to be skipped, and the groups of those that change."""
+    if not totals.has_estimated_skips:
+        unskipped = await groups.without_skipped(conn, change, jobs, totals.counted)
+        if unskipped is not jobs:
+            return unskipped, (await groups.read(conn, change, unskipped, hints=False)).changing
+    return jobs, totals.grouped.changing

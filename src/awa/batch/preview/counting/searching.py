@@ -1,0 +1,107 @@
+"""Find the jobs of a search in one database, and count them and those that it leaves out."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from awa.batch.kinds.base import Kind
+from awa.batch.preview.counting import left_out, list_reports
+from awa.batch.preview.counting.count import count
+from awa.batch.preview.counting.tally import Tally
+from awa.batch.request import compared_keys, prefetched, queue_limits, unchecked
+from awa.batch.request.candidates import Candidates, candidates, matching
+from awa.batch.request.consequences.change import Change
+from awa.batch.request.plan import ParsedOperation
+from awa.batch.rows import FilterCost, Unmatched
+from awa.core.db.run import Connection
+from awa.core.query.filter import JobFilter
+from awa.core.query.sql import compile_filter
+from awa.core.settings import PlanLimits
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """The jobs that a search has found."""
+
+    operation: ParsedOperation
+    among: str | None
+    """The only IDs that a continuation may select."""
+    jobs: Candidates
+    filter: JobFilter
+    """The filter, whose list of values may have been replaced by the IDs of their jobs."""
+    unchecked: int
+    """The number of jobs whose arguments the filter can't evaluate."""
+    unmatched: Unmatched | None = None
+    warnings: Sequence[str] = ()
+
+
+async def select(
+    conn: Connection, operation: ParsedOperation, among: str | None, max_ms: int
+) -> Selection:
+    """Do the expensive parts of a search once, so that the counts needn't repeat them."""
+    jobs = matching(operation.spec, operation.filter).only(among)
+    if jobs.search:
+        async with jobs.reading(conn, max_ms, "nothing was changed"):
+            jobs = await jobs.narrowed(conn, with_unchecked=True)
+    unchecked_count = 0
+    if operation.filter.compares_args:
+        async with jobs.reading(conn, max_ms, "nothing was changed"):
+            unchecked_count = await unchecked.count(conn, operation.filter, jobs.jobs, jobs.params)
+    if not operation.filter.has_list or among is not None:
+        return Selection(operation, among, jobs, operation.filter, unchecked_count)
+
+    async with jobs.reading(conn, max_ms, "nothing was changed"):
+        job_filter, unmatched, warnings = await list_reports.look_up(
+            conn, operation.filter, jobs.jobs, jobs.params
+        )
+    if job_filter.ids is not None:
+        jobs = matching(operation.spec, job_filter)
+    return Selection(operation, among, jobs, job_filter, unchecked_count, unmatched, warnings)
+
+
+async def count_selection(
+    conn: Connection,
+    selection: Selection,
+    rule: Kind | None,
+    *,
+    plan_limits: PlanLimits | None,
+    max_ms: int,
+) -> Tally:
+    """Count the jobs of a search. With `rule`, the consequences are those of such a rule."""
+    operation, among = selection.operation, selection.among
+    spec = operation.spec
+    await queue_limits.check(conn, spec, operation.filter, is_rule=rule is not None)
+    await compared_keys.check(conn, spec, operation.filter)
+    ineligible = left_out.LeftOut(conn, spec, operation.filter, among)
+    counted = await count(
+        conn,
+        operation.subject,
+        Change(rule or spec, operation.filter, is_rule=rule is not None),
+        candidates(spec, selection.filter).only(among) if spec.jobs.comparison else selection.jobs,
+        lambda _: ineligible.running(),
+        plan_limits=plan_limits,
+        max_ms=max_ms,
+        unchecked=selection.unchecked,
+    )
+    if rule is None:
+        async with selection.jobs.reading(conn, max_ms, "nothing was changed"):
+            claimed = await prefetched.count(conn, operation, selection.jobs)
+        counted = await _with_other_states(counted.having(prefetched=claimed), ineligible)
+    if selection.unmatched is not None:
+        counted = counted.having(unmatched=selection.unmatched)
+
+    predicate = compile_filter(operation.filter)
+    costs: list[FilterCost] = [
+        {"field": name, "cost": condition.cost, "note": condition.note}
+        for name, condition in predicate.conditions.items()
+    ]
+    return counted.having(
+        cost=predicate.cost, costs=costs, requires_allow_all=operation.filter.is_empty()
+    )
+
+
+async def _with_other_states(counted: Tally, ineligible: left_out.LeftOut) -> Tally:
+    """Add the ineligible jobs that aren't running."""
+    counts, uncounted = await ineligible.others(is_empty=not counted.summary["total_matched"])
+    counts |= counted.summary["ineligible"] or {}
+    by_state = None if uncounted and not counts else dict(sorted(counts.items()))
+    return counted.having(ineligible=by_state, uncounted_states=sorted(map(str, uncounted)))

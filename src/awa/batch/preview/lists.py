@@ -1,0 +1,75 @@
+"""Resolve the lists of a filter and check its names, before a preview or a submission."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any
+
+from awa.batch.preview.counting.list_reports import has_unchecked_near_matches
+from awa.batch.request.records.read import submitted_with
+from awa.batch.rows import Preview
+from awa.core.checks import check_idempotency_key
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.fleet.gather import gather
+from awa.core.query.advising import listed_jobs, misspelt, near_matches
+from awa.core.query.filter import JobFilter
+from awa.core.query.paths import METADATA_FIELDS
+from awa.core.warning_codes import Code, coded
+from awa.toolkit.fleet import Target
+
+
+async def preview_and_check_list(
+    target: Target, filter: Any, preview: Callable[[Any], Awaitable[Preview]]
+) -> Preview:
+    """Return the `preview` of a filter. Raises ValidationError for near matches and typos."""
+    if not _has_terms_to_resolve(filter):
+        return await preview(filter)
+    job_filter = JobFilter.parse(filter)
+    settled = await near_matches.settle(target, job_filter)
+    await misspelt.refuse(target, settled.filter)
+    result = await preview(settled.filter)
+    if job_filter.args_in is not None and job_filter.near_matches is None:
+        report = result["unmatched"]
+        if has_unchecked_near_matches(report):
+            await near_matches.check_to_the_end(target, listed_jobs.in_any_state(settled.filter))
+        else:
+            near_matches.refuse(job_filter, report.get("similar", {}))
+    return result | {"warnings": coded(Code.LIST, settled.remarks) + result["warnings"]}
+
+
+async def filter_to_submit(
+    target: Target, filter: Any, options: Mapping[str, Any]
+) -> tuple[Any, list[str]]:
+    """Return the filter to store, and remarks. Raises ValidationError as a preview does."""
+    if not _has_terms_to_resolve(filter):
+        return filter, []
+    key = options.get("idempotency_key")
+    is_checked = options.get("plan_token") is not None
+    if key is not None and not is_checked:  # the first request may have changed the values
+        key = check_idempotency_key(key)
+        earlier = await gather(target, lambda _, conn: submitted_with(conn, key))
+        is_checked = any(earlier.results.values())
+    check = near_matches.settle if is_checked else near_matches.for_change
+    settled = await check(target, JobFilter.parse(filter))
+    if not is_checked:
+        await misspelt.refuse(target, settled.filter)
+    return settled.filter, settled.remarks
+
+
+def _has_terms_to_resolve(filter: Any) -> bool:
+    fields = filter.given() if isinstance(filter, JobFilter) else filter
+    names = {"args_in", "near_matches", "operation_id", "exclude", *METADATA_FIELDS}
+    return isinstance(fields, Mapping) and not names.isdisjoint(fields)
+
+
+async def expand_stored_lists(conn: Connection, stored: Row) -> Row:
+    """Return an operation's filter with the values of its lists, for another database."""
+    expanded = dict(stored)
+    if "list" in expanded.get("args_in", ()):
+        values = await run.value(conn, "query/listed_values", {"name": expanded["args_in"]["list"]})
+        expanded["args_in"] = {"path": expanded["args_in"]["path"], "values": values}
+    if "ids_in" in expanded:
+        ids = await run.value(conn, "query/listed_values", {"name": expanded.pop("ids_in")})
+        expanded["ids"] = sorted(
+            set(map(int, ids)).intersection(expanded.get("ids") or map(int, ids))
+        )
+    return expanded

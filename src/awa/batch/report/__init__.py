@@ -1,0 +1,1 @@
+"""Report how far an operation is, how it ended, and what can follow it."""

@@ -1,0 +1,35 @@
+"""Say which values of an ended operation's list have changed nothing."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from awa.batch import service
+from awa.batch.operation import FINAL_OPERATION_STATES
+from awa.batch.preview.advice import list_words
+from awa.batch.rows import Operation
+from awa.core.errors import Conflict, Forbidden
+from awa.core.query.filter import JobFilter
+from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, coded
+from awa.toolkit.fleet import Target
+
+TITLE: Final = "Not all requested jobs were changed"
+_LIST_FIELDS: Final = frozenset({"args_in", "ids", "ids_in"})
+
+
+async def sentences(target: Target, operation: Operation) -> list[str]:
+    """Return a sentence for each reason, or none if every listed value has had its effect."""
+    stored: object = operation["filter"]  # SQL can submit any JSON
+    has_list = isinstance(stored, Mapping) and _LIST_FIELDS & set(stored)
+    is_later_step = operation.get("continues") or operation.get("undo_of")
+    if not has_list or is_later_step or operation["state"] not in FINAL_OPERATION_STATES:
+        return []
+    try:
+        report = await service.unmatched(target, operation["id"])
+    except Conflict, Forbidden:  # it ended before its scan, or the values are erased or hidden
+        return []
+    missed = coded(Code.UNMATCHED_VALUES, list_words.summary(JobFilter(), report))
+    if unchanged := (operation["total_matched"] or 0) - operation["processed"]:
+        verb = "was" if unchanged == 1 else "were"
+        missed.append(f"{quantity(unchanged)} {verb} found, but not changed.")
+    return missed

@@ -1,0 +1,345 @@
+-- A chunk is one transaction with two statements. `pick` locks the jobs of an operation's next
+-- items, and `change` changes them. They must be separate: only a statement that begins after the
+-- locks is sure to see the current rows.
+
+
+-- name: pick
+-- Takes the next pending items and locks their jobs. See awa.pick_chunk in sql/chunks.sql.
+SELECT awa.pick_chunk(%(id)s, %(cursor)s, %(walk)s, %(rows)s, %(ended)s, %(pause_s)s)
+
+
+-- name: change
+-- Changes the locked jobs of a chunk that still match, and records the result of every item.
+--
+-- The data flows through five phases. A chunk takes either phase 3 or phase 4.
+--
+--   1. Read           chunk -> locked_jobs, or the cheaper locked_job_summaries
+--   2. Check again    locked_jobs -> skipped_jobs
+--   3. Change at once intact_chunk -> shared_result -> items_with_shared_result
+--   4. Change by job  chunk without skipped_jobs -> jobs_to_change -> change_results
+--                     change_results + skipped_jobs + unlocked_jobs -> item_results
+--                     item_results -> items_with_own_result
+--   5. Count          the items of phase 3 or 4 -> result_counts -> the operation's row
+--
+-- The counts come from the items that this statement updates, so each item is counted once, however
+-- often a chunk is repeated. Items store the old values and the new position, which an undo needs.
+--
+-- `chunk` is a single row. Its main columns are arrays:
+--   items                    the job IDs of the chunk's items, sorted; `taken` is their number
+--   addresses                the row address (ctid) of each item
+--   ids, lanes, seqs, slots  the locked jobs and their positions (null: not in a lane)
+--   rest                     the IDs of the jobs that weren't locked
+--
+-- chunk.py fills in the names in braces. For a move of the queue `email`, they are:
+--   filter       j.queue = 'email': the operation's filter, without conditions on the job's kind
+--   kind_filter  true: the conditions on the job's kind
+--   skip_reason  null, unless batch/request/consequences skips jobs that have a dependency (a "tie")
+--   look_up_hint, looked_up_reason
+--                whether a hold rule reads the queue, and then 'held' if the move would release `j`
+--   jobs         locked_job_summaries; locked_jobs if the filter needs more columns
+--   whole_jobs   locked_jobs; jobs_of_items for kinds that take completed jobs without a lock
+--   alike        relocate_alike in kinds/relocate.sql; none_alike for other kinds of operation
+--   apply        the operation's own statement: relocate, in the same file
+-- The statements in batch/kinds read chunk, intact_chunk, skipped_jobs, jobs_to_change and
+-- operation_progress.
+--
+-- The planner has no statistics about a new operation, and may make a join by key quadratic. Two
+-- idioms prevent that. width_bucket(id, sorted_ids) finds an ID's index in an array by binary
+-- search, and OFFSET 0 keeps a subquery from being merged into the query around it.
+--
+-- moves: what the kind moves; items pending -> processed | skipped | errored
+-- index: ready_entries (lane_id, lane_seq), batch_operations_renames; lanes, deferred_jobs and
+--        finished_jobs primary keys
+-- bound: the chunk that run/pick has stored
+-- params: id, runner, ended (whether ended jobs were locked, too), takes_running (whether the kind
+--         changes running jobs), spread_s (null: none), and the parameters of the kind and filter
+WITH
+-- 1. Read the locked jobs, as they were before the change.
+chunk AS MATERIALIZED (
+    SELECT * FROM awa.picked_chunk()
+),
+jobs_outside_lanes AS MATERIALIZED (
+    SELECT awa.outside_lanes(ids, lanes) AS ids FROM chunk
+),
+locked_deferred_jobs AS NOT MATERIALIZED (
+    SELECT *
+      FROM awa.deferred_jobs
+     WHERE job_id = ANY ((SELECT ids FROM jobs_outside_lanes)::bigint[])
+     ORDER BY job_id
+    OFFSET 0
+),
+locked_ended_jobs AS NOT MATERIALIZED (
+    SELECT *
+      FROM awa.finished_jobs
+     WHERE job_id = ANY ((SELECT ids FROM jobs_outside_lanes)::bigint[])
+    OFFSET 0
+),
+deferral_times AS MATERIALIZED (  -- one row of arrays, sorted by job ID
+    SELECT array_agg(job_id) AS ids,
+           array_agg(coalesce(first_deferred_at, deferred_at)) AS since
+      FROM locked_deferred_jobs
+),
+-- A lane determines the queue, state and priority of its jobs, so their rows needn't be read.
+locked_job_summaries AS NOT MATERIALIZED (
+    SELECT job.id, lane.queue, 'available'::text AS state, lane.priority
+      FROM chunk
+     CROSS JOIN LATERAL (SELECT DISTINCT unnest(chunk.lanes) AS id) used_lane
+     CROSS JOIN LATERAL (SELECT * FROM awa.lanes WHERE lane_id = used_lane.id OFFSET 0) lane
+     CROSS JOIN LATERAL (SELECT chunk.ids[n] AS id
+                           FROM unnest(array_positions(chunk.lanes, lane.lane_id)) n) job
+    UNION ALL
+    SELECT job_id, queue, state, priority FROM locked_deferred_jobs
+    UNION ALL
+    SELECT job_id, queue, state, priority FROM locked_ended_jobs WHERE %(ended)s
+),
+-- The same jobs, with every column that a filter can read.
+locked_jobs AS NOT MATERIALIZED (
+    SELECT job.job_id AS id, job.kind, span.queue, 'available'::text AS state, span.priority,
+           job.attempt, job.created_at, job.args, job.metadata,
+           coalesce(job.run_at, job.created_at) AS run_at,
+           coalesce(job.tags, ARRAY[]::text[]) AS tags,
+           coalesce(job.errors, jsonb_build_array()) AS errors,
+           NULL::timestamptz AS finalized_at
+      FROM (SELECT positions.*, lane.queue, lane.priority
+              FROM chunk, awa.spans_of(chunk.lanes, chunk.seqs, chunk.slots) positions
+              JOIN awa.lanes lane USING (lane_id)
+            OFFSET 0) span
+     CROSS JOIN LATERAL (
+           SELECT entry.*
+             FROM awa.ready_entries entry
+            WHERE entry.slot = span.slot
+              AND entry.lane_id = span.lane_id
+              AND entry.lane_seq BETWEEN span.first_seq AND span.last_seq
+              AND (span.wanted IS NULL OR entry.lane_seq <@ span.wanted)
+            ORDER BY entry.lane_seq
+           OFFSET 0) job
+    UNION ALL
+    SELECT job_id, kind, queue, state, priority, attempt, created_at, args,
+           awa.shown_metadata(parent_step, run_at, metadata),
+           awa.due_time(parent_step, run_at),
+           coalesce(tags, ARRAY[]::text[]),
+           coalesce(errors, jsonb_build_array()),
+           NULL::timestamptz
+      FROM locked_deferred_jobs
+    UNION ALL
+    SELECT job_id, kind, queue, state, priority, attempt, created_at, args, metadata,
+           coalesce(run_at, created_at),
+           coalesce(tags, ARRAY[]::text[]),
+           coalesce(errors, jsonb_build_array()),
+           finalized_at
+      FROM locked_ended_jobs
+     WHERE %(ended)s
+),
+
+-- 2. Check the jobs again, because they may have changed since the scan.
+skip_reasons AS (
+    -- The preview announced that the job would be skipped, or `pick` found a later decision.
+    SELECT job_id AS id, reason, detail
+      FROM awa.announced_skips
+     WHERE operation_id = %(id)s
+       AND job_id BETWEEN (SELECT items[1] FROM chunk) AND (SELECT items[taken] FROM chunk)
+    UNION ALL
+    -- The job has a dependency, or no longer matches the filter.
+    SELECT j.id, CASE WHEN {filter} THEN {skip_reason} ELSE 'filter_drift' END, NULL
+      FROM {jobs} j
+     WHERE ({filter} AND {skip_reason} IS NULL) IS NOT TRUE
+    UNION ALL
+    -- The job has a dependency that must be looked up. The rows are read only if any job can.
+    SELECT id, reason, NULL
+      FROM (SELECT j.id, {looked_up_reason} AS reason FROM {whole_jobs} j WHERE {look_up_hint}
+            OFFSET 0) looked_up
+     WHERE reason IS NOT NULL
+    UNION ALL
+    -- The job's kind no longer matches. Only set_kind and its undo change a kind, so the rows are
+    -- read only if such an operation has been active since this one was submitted.
+    SELECT j.id, 'filter_drift', NULL
+      FROM locked_jobs j
+     WHERE ({kind_filter}) IS NOT TRUE
+       AND EXISTS (
+           SELECT FROM awa.batch_operations other
+            WHERE (other.op_kind = 'set_kind' OR other.spec ->> 'op_kind' = 'set_kind')
+              AND (other.finalized_at < (SELECT own.submitted_at
+                                           FROM awa.batch_operations own
+                                          WHERE own.id = %(id)s)) IS NOT TRUE)
+),
+skipped_jobs AS MATERIALIZED (
+    SELECT id, min(reason) AS reason, min(detail) AS detail
+      FROM skip_reasons
+     GROUP BY id
+),
+
+-- 3. Change all jobs at once, if they get the same result. This saves a result row for each job.
+intact_chunk AS NOT MATERIALIZED (  -- the chunk, if all its jobs are locked and none is skipped
+    SELECT * FROM chunk WHERE ids = items AND NOT EXISTS (SELECT FROM skipped_jobs) OFFSET 0
+),
+shared_result AS MATERIALIZED (  -- one row, or none if the jobs are left to phase 4
+    {alike}
+),
+items_with_shared_result AS (
+    UPDATE awa.pending_items item
+       SET state = 'processed',
+           processed_at = clock_timestamp(),
+           before = (SELECT before FROM shared_result),
+           lane_id = (SELECT lane_id FROM shared_result),
+           slot = (SELECT slot FROM shared_result),
+           lane_seq = (SELECT seqs FROM shared_result)
+                      [width_bucket(item.job_id, (SELECT items FROM chunk))],
+           found_seq = item.job_id  -- these jobs were at their first position, which is their ID
+     WHERE item.ctid = ANY ((SELECT addresses FROM chunk)::tid[])
+       AND EXISTS (SELECT FROM shared_result)
+    RETURNING item.job_id
+),
+
+-- 4. Otherwise, change the jobs with a result for each.
+jobs_to_change AS MATERIALIZED (  -- one row of arrays: ids, lanes, seqs, slots
+    SELECT remaining.*
+      FROM chunk,
+           awa.without_jobs(chunk.ids, chunk.lanes, chunk.seqs, chunk.slots,
+                            ARRAY(SELECT id FROM skipped_jobs)) remaining
+     WHERE NOT EXISTS (SELECT FROM shared_result)
+),
+operation_progress AS MATERIALIZED (  -- for operations that spread their jobs over time
+    SELECT * FROM awa.progress_of(%(id)s, %(spread_s)s)
+),
+change_results AS MATERIALIZED (  -- an awa.change_result for each job
+    {apply}
+),
+-- Jobs that weren't locked and have no result yet. Some operations also change unlocked jobs, such
+-- as running ones.
+unlocked_job_ids AS (
+    SELECT unnest(rest) AS id FROM chunk
+    EXCEPT
+    SELECT id FROM skipped_jobs
+    EXCEPT
+    SELECT job_id FROM change_results WHERE (SELECT cardinality(rest) > 0 FROM chunk)
+),
+-- Why they weren't locked. The items of jobs that are left out here stay pending.
+unlocked_jobs AS (
+    SELECT job.job_id, job.reason
+      FROM (SELECT array_agg(id) AS ids FROM unlocked_job_ids HAVING count(*) > 0) unlocked,
+           awa.explain_not_waiting(unlocked.ids) job
+     -- An ended job that couldn't be locked is being changed by another session.
+     WHERE NOT (%(ended)s AND EXISTS (SELECT FROM awa.finished_jobs finished
+                                       WHERE finished.job_id = job.job_id))
+       -- This job started after the operation had looked for running jobs.
+       AND NOT (%(takes_running)s AND job.reason = 'claimed')
+),
+item_results AS (
+    SELECT job_id, outcome, detail, before, lane_id, lane_seq, slot, attempt FROM change_results
+    UNION ALL
+    SELECT id,     reason,  detail, NULL,   NULL,    NULL,     NULL, NULL    FROM skipped_jobs
+    UNION ALL
+    SELECT job_id, reason,  NULL,   NULL,   NULL,    NULL,     NULL, NULL    FROM unlocked_jobs
+),
+items_with_own_result AS (
+    UPDATE awa.pending_items item
+       SET state = CASE result.outcome
+                       WHEN 'moved' THEN 'processed'  -- the outcome of every successful change
+                       WHEN 'unique_conflict' THEN 'errored'
+                       WHEN 'too_many_tags' THEN 'errored'
+                       WHEN 'not_editable' THEN 'errored'
+                       ELSE 'skipped'
+                   END,
+           reason = CASE result.outcome
+                        WHEN 'moved' THEN NULL
+                        WHEN 'moved_away' THEN 'moved'  -- somebody else has moved the job
+                        ELSE result.outcome
+                    END,
+           error = result.detail,
+           processed_at = clock_timestamp(),
+           before = result.before,
+           -- Where the job is now. An undo checks that it is still there.
+           lane_id = result.lane_id,
+           lane_seq = result.lane_seq,
+           slot = result.slot,
+           attempt = result.attempt,
+           -- Where the job was: its position, or since when it had been deferred. With these,
+           -- several operations can be undone in turn. See awa.earlier_places.
+           found_seq = nullif((SELECT awa.positions_by_item(items, ids, seqs) FROM chunk)
+                              [width_bucket(result.job_id, (SELECT items FROM chunk))], 0),
+           found_deferred_at = CASE
+               WHEN result.before ->> 'state' NOT IN ('failed', 'cancelled')
+                AND result.job_id = (SELECT ids FROM deferral_times)
+                                    [width_bucket(result.job_id, (SELECT ids FROM deferral_times))]
+               THEN (SELECT since FROM deferral_times)
+                    [width_bucket(result.job_id, (SELECT ids FROM deferral_times))]
+           END
+      FROM item_results result
+     WHERE item.ctid = (SELECT addresses FROM chunk)
+                       [width_bucket(result.job_id, (SELECT items FROM chunk))]
+       -- Unlike =, this comparison can't become the key of the join.
+       AND item.job_id IS NOT DISTINCT FROM result.job_id
+       -- An open transaction holds the job or its unique key, so the item waits for a later pass.
+       AND result.outcome <> 'locked'
+    RETURNING item.job_id, item.state, item.reason
+),
+
+-- 5. Count the results, and add them to the operation.
+result_counts AS (
+    SELECT state, coalesce(reason, 'changed') AS reason, count(*) AS items, max(job_id) AS last_id
+      FROM items_with_own_result item
+     GROUP BY item.state, item.reason
+    UNION ALL
+    SELECT 'processed', 'changed', count(*), max(job_id)
+      FROM items_with_shared_result
+    HAVING count(*) > 0
+)
+SELECT (updated.operation).*, updated.locked_s, updated.awaited_s, totals.sums, chunk.taken
+  FROM (SELECT coalesce(jsonb_agg(result_counts), '[]') AS sums FROM result_counts) totals,
+       chunk,
+       operation_progress,
+       awa.account_chunk(%(id)s, %(runner)s, totals.sums, chunk.taken, chunk.cursor, chunk.pause_s,
+                         operation_progress.spread_from) updated
+
+
+-- name: jobs_of_items
+-- The jobs of a chunk's items, whether or not they are locked.
+-- index: the indexes of awa.job_places
+(SELECT * FROM awa.job_places WHERE id = ANY ((SELECT items FROM chunk)::bigint[]))
+
+
+-- name: none_alike
+-- Takes the place of relocate_alike for kinds that return a row for each job.
+SELECT NULL::bigint[] AS seqs, NULL::int AS lane_id, NULL::smallint AS slot, NULL::jsonb AS before
+ WHERE false
+
+
+-- name: first_pending
+-- Returns the first item of the next chunk.
+-- bound: the items with a result that a later pass has to skip
+-- params: id, after (job id)
+SELECT i.job_id
+  FROM awa.batch_operation_items i
+ WHERE i.operation_id = %(id)s AND i.job_id > %(after)s AND i.state = 'pending'
+ ORDER BY i.job_id
+ LIMIT 1
+
+
+-- name: error_item
+-- Records an item whose change always failed.
+-- moves: item pending -> errored
+-- bound: one item
+-- params: id, job_id, reason, error, cursor, runner
+WITH errored_item AS (
+    UPDATE awa.pending_items
+       SET state = 'errored', reason = %(reason)s, error = %(error)s,
+           processed_at = clock_timestamp()
+     WHERE operation_id = %(id)s AND job_id = %(job_id)s
+    RETURNING job_id
+), totals AS (
+    INSERT INTO awa.batch_operation_totals AS t (operation_id, outcome, reason, items)
+    SELECT %(id)s, 'errored', %(reason)s, 1 FROM errored_item
+    ON CONFLICT (operation_id, outcome, reason) DO UPDATE SET items = t.items + 1
+)
+UPDATE awa.batch_operations b
+   SET errored = b.errored + 1,
+       last_error = format('job %%s: %%s', errored_item.job_id, %(error)s::text),
+       cursor = %(cursor)s,
+       runner_instance = %(runner)s,
+       wait_until = NULL,
+       paced_until = transaction_timestamp()
+           + make_interval(secs => 1::float8 / b.max_rows_per_second),
+       updated_at = clock_timestamp()
+  FROM errored_item
+ WHERE b.id = %(id)s
+RETURNING b.*

@@ -1,0 +1,293 @@
+-- name: account_scan
+-- Adds the jobs that a scan found, and stores its position.
+-- params: id, listed (rows inserted), cursor, runner
+UPDATE awa.batch_operations
+   SET total_matched = total_matched + %(listed)s,
+       cursor = %(cursor)s,
+       runner_instance = %(runner)s,
+       updated_at = clock_timestamp()
+ WHERE id = %(id)s
+RETURNING id
+
+
+-- name: begin_scan
+-- Stores the limits of a scan: the highest job id, and a snapshot.
+-- params: id, phase, now (null: the clock)
+UPDATE awa.batch_operations o
+   SET started_at = coalesce(%(now)s::timestamptz, clock_timestamp()),
+       scan_bound = (SELECT p.last_value FROM awa.job_positions p),
+       total_matched = 0,
+       cursor = jsonb_build_object('phase', %(phase)s::text, 'seen', pg_current_snapshot()::text)
+ WHERE o.id = %(id)s
+RETURNING o.*
+
+
+-- name: by_index
+-- Makes the statements of this transaction read rows in the order of an index.
+-- Statistics lag behind bulk changes. The planner then expects few rows, and would read and sort
+-- all of them for each page.
+SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+       set_config('enable_memoize', 'off', true), set_config('jit', 'off', true)
+
+
+-- name: expire
+-- Deletes items of an operation, and the operation itself after the last one, unless it is being
+-- undone.
+-- index: batch_operations primary key and (undo_of), batch_operation_items primary key
+-- bound: items; the operation's totals and events go with it
+-- params: id (the caller has it locked), items
+-- A new statement after the lock, which an undo holds until it is committed.
+WITH old AS MATERIALIZED (
+    SELECT o.id
+      FROM awa.batch_operations o
+     WHERE o.id = %(id)s
+       AND NOT EXISTS (SELECT FROM awa.batch_operations u
+                        WHERE u.undo_of = o.id AND u.state IN ('pending', 'scanning', 'running',
+                            'paused', 'cancelling'))
+), gone AS (
+    DELETE FROM awa.batch_operation_items i
+     USING (SELECT k.operation_id, k.job_id FROM old, awa.batch_operation_items k
+             WHERE k.operation_id = old.id ORDER BY k.job_id LIMIT %(items)s) k
+     WHERE i.operation_id = k.operation_id AND i.job_id = k.job_id
+    RETURNING 1
+), begun AS (
+    UPDATE awa.batch_operations o
+       SET purge_began_at = coalesce(o.purge_began_at, clock_timestamp())
+      FROM old
+     WHERE o.id = old.id AND (SELECT count(*) FROM gone) = %(items)s
+), ended AS (
+    DELETE FROM awa.batch_operations o
+     USING old
+     WHERE o.id = old.id AND (SELECT count(*) FROM gone) < %(items)s
+    RETURNING 1
+)
+SELECT (SELECT count(*) FROM gone) AS items, (SELECT count(*) FROM ended) AS operations
+
+
+-- name: expired
+-- Locks the operation whose retention ended first, unless it is in use.
+-- index: batch_operations (retention_until), (undo_of)
+-- bound: the expired operations that are in use
+-- params: before (null: what has expired), now (null: the clock)
+-- Only ended operations have a retention_until. The statement run/expire checks for undos again
+-- under this lock.
+SELECT o.id
+  FROM awa.batch_operations o
+ WHERE o.state IN ('completed', 'cancelled', 'failed') AND o.retention_until IS NOT NULL
+   -- An index can use the value of a subquery, but not a call of the clock.
+   AND o.retention_until <= (SELECT CASE WHEN %(before)s::timestamptz IS NULL
+                                         THEN coalesce(%(now)s::timestamptz, clock_timestamp())
+                                         ELSE 'infinity' END)
+   AND (%(before)s::timestamptz IS NULL OR o.finalized_at < %(before)s::timestamptz)
+   AND NOT EXISTS (SELECT FROM awa.batch_operations u
+                    WHERE u.undo_of = o.id AND u.state IN ('pending', 'scanning', 'running',
+                                                           'paused', 'cancelling'))
+ ORDER BY o.retention_until, o.id
+ LIMIT 1
+   FOR UPDATE SKIP LOCKED
+
+
+-- name: latest_rate
+-- Returns the jobs per second of the latest operation that nobody limited, paused or held,
+-- preferably of this kind.
+-- index: batch_operations (submitted_at, id), batch_operation_events (operation_id, id)
+-- params: op_kind, recent (operations to consider), min_jobs
+SELECT o.processed / extract(epoch FROM o.finalized_at - o.started_at)::float8 AS rate
+  FROM (SELECT * FROM awa.batch_operations ORDER BY submitted_at DESC LIMIT %(recent)s) o
+ WHERE o.state = 'completed' AND o.processed >= %(min_jobs)s AND o.finalized_at > o.started_at
+   AND o.max_rows_per_second IS NULL
+   AND NOT EXISTS (SELECT FROM awa.batch_operation_events e WHERE e.operation_id = o.id
+                      AND (e.to_state = 'paused' OR e.changes ? 'max_rows_per_second'))
+   AND NOT EXISTS (SELECT FROM awa.batch_operation_holds h
+                    WHERE h.held_at BETWEEN o.started_at AND o.finalized_at)
+ ORDER BY o.op_kind = %(op_kind)s DESC, o.submitted_at DESC
+ LIMIT 1
+
+
+-- name: next
+-- Locks the operation that the runner should continue next, so that its steps never overlap. Also
+-- returns whether it passes others, and the three lists of order.py's Neighbours.
+-- index: batch_operations_line, batch_operations_order, the partial index of active operations,
+--        batch_operations_holding, overtaken_operations_by_overtaken,
+--        batch_operation_holds (released_at IS NULL)
+-- bound: the operations up to the last one that has a place, or that may pass; its neighbours
+-- params: only (an id, which waits neither for not_before nor for others; null: any), stepping (ids
+--         whose step is still running), now (null: the clock), and time_shares.py's: side_by_side
+--         (the number of places), may_pass, small_jobs, used_ids and used (their times), long_ids,
+--         front (a number of operations); stopping (the kinds that may stop jobs)
+-- Only the highest priority runs. Operations in progress get the places first, and the one that
+-- waited longest has its turn. Waiting and paused operations don't count. Cancelled ones are ended
+-- first, even while all operations are held. The state may change during the wait for the lock, but
+-- a hold can't, because steps take run/switch_shared first.
+-- The clock has a CTE of its own, because a volatile function would materialize the others.
+WITH clock AS MATERIALIZED (
+    SELECT coalesce(%(now)s::timestamptz, clock_timestamp()) AS now
+), line AS NOT MATERIALIZED (
+    SELECT o.id, o.updated_at, o.submitted_at, o.priority, o.state <> 'cancelling' AS continues,
+           o.state = 'pending' AS is_new,
+           coalesce(o.total_matched, 0) - o.processed - o.skipped - o.errored AS jobs_left,
+           o.id = coalesce(%(only)s::uuid, o.id) AND o.id <> ALL (%(stepping)s::uuid[])
+           AND (o.state = 'cancelling'
+                OR (coalesce(greatest(o.wait_until, o.paced_until,
+                                      CASE WHEN %(only)s::uuid IS NULL THEN o.not_before END)
+                             <= (SELECT now FROM clock), true)
+                    AND (o.waits_for IS NULL OR o.id = %(only)s::uuid)
+                    AND NOT EXISTS (SELECT FROM awa.batch_operation_holds h
+                                     WHERE h.released_at IS NULL))) AS is_due
+      FROM awa.batch_operations o
+     WHERE o.state IN ('pending', 'scanning', 'running', 'cancelling')
+), placed AS MATERIALIZED (
+    SELECT * FROM (SELECT * FROM line WHERE is_due
+                    ORDER BY continues, priority, is_new, submitted_at, id
+                    LIMIT %(side_by_side)s) first
+     ORDER BY continues, priority
+     FETCH FIRST ROW WITH TIES
+), front AS NOT MATERIALIZED (
+    SELECT * FROM line ORDER BY continues, priority, is_new, submitted_at, id
+     LIMIT (SELECT %(front)s::int
+             WHERE NOT EXISTS (SELECT FROM placed WHERE id = ANY (%(long_ids)s::uuid[])))
+), choice AS MATERIALIZED (
+    SELECT (SELECT k.id FROM placed k ORDER BY k.updated_at, k.id LIMIT 1) AS turn,
+           (SELECT k.id FROM front k
+             WHERE %(may_pass)s AND k.is_due
+               AND (k.continues, k.priority) = (SELECT continues, priority FROM placed LIMIT 1)
+               AND k.jobs_left <= greatest(%(small_jobs)s, (SELECT max(jobs_left) / 2 FROM placed))
+             ORDER BY k.id IN (SELECT id FROM placed),
+                      (%(used)s::bigint[])[array_position(%(used_ids)s::uuid[], k.id)] NULLS FIRST,
+                      k.submitted_at DESC
+             LIMIT 1) AS passing
+), active AS NOT MATERIALIZED (
+    SELECT id, op_kind, state, priority, submitted_at, hold_jobs, waits_for,
+           greatest(submitted_at, not_before) AS begins_at,
+           (not_before > (SELECT now FROM clock)) IS NOT TRUE AS is_due,
+           jsonb_build_object('id', id, 'op_kind', op_kind, 'state', state, 'priority', priority,
+                              'is_listed', coalesce(paused_from, state) = 'running',
+                              'is_requested', (approval ->> 'state' = 'requested') IS TRUE)
+               AS summary
+      FROM awa.batch_operations
+     WHERE state IN ('pending', 'scanning', 'running', 'paused') AND %(only)s::uuid IS NULL
+)
+-- Only the steps that begin an operation or change jobs have to know the neighbours. Overtaking
+-- keeps an operation from taking jobs out of a hold, which a cancellation never does.
+SELECT o.*, o.id <> (SELECT turn FROM choice) AS has_passed,
+       ARRAY(SELECT e.summary FROM active e
+              WHERE o.state IN ('pending', 'running')
+                AND e.state <> 'paused' AND e.priority <= o.priority
+                AND e.begins_at <= greatest(o.submitted_at, o.not_before)
+                AND (e.begins_at, e.submitted_at, e.id)
+                    < (greatest(o.submitted_at, o.not_before), o.submitted_at, o.id)
+                AND NOT awa.has_overtaken(o.id, e.id) AND NOT awa.is_held_up_by(e.waits_for, o.id)
+              ORDER BY e.begins_at DESC, e.submitted_at DESC) AS earlier,
+       ARRAY(SELECT e.summary FROM active e
+              WHERE o.hold_jobs AND o.state IN ('pending', 'running')
+                -- Naming each priority lets the index skip the newer operations.
+                AND e.priority = ANY ('{1,2,3,4}') AND e.submitted_at <= o.submitted_at
+                AND (e.submitted_at, e.id) < (o.submitted_at, o.id)
+                AND NOT awa.kind_is(e.op_kind, 'cancels')
+                AND NOT awa.has_overtaken(o.id, e.id)) AS older,
+       ARRAY(SELECT e.summary || jsonb_build_object('has_overtaken', first.has_overtaken)
+               FROM (SELECT id, bool_or(has_overtaken) AS has_overtaken
+                       FROM (SELECT operation_id AS id, true AS has_overtaken
+                               FROM awa.overtaken_operations WHERE overtaken_id = o.id
+                             UNION ALL
+                             SELECT e.id, false FROM active e
+                              WHERE e.hold_jobs AND e.is_due AND e.priority < o.priority
+                             UNION ALL
+                             -- Within a priority, only an operation that stops jobs goes first.
+                             SELECT e.id, false FROM active e
+                              WHERE e.is_due AND e.hold_jobs AND e.priority = o.priority
+                                AND e.op_kind = ANY (%(stopping)s::text[])) candidate
+                      GROUP BY id) first
+              CROSS JOIN LATERAL (SELECT * FROM active WHERE id = first.id OFFSET 0) e
+              WHERE o.state = 'running' AND NOT awa.kind_is(o.op_kind, 'cancels')
+                AND (e.submitted_at, e.id) > (o.submitted_at, o.id)
+              ORDER BY e.submitted_at) AS newer
+  FROM (SELECT b FROM awa.batch_operations b
+         WHERE b.id = (SELECT coalesce(passing, turn) FROM choice)
+           FOR NO KEY UPDATE) locked, awa.for_chunks(locked.b) o
+
+
+-- name: next_due
+-- Returns the seconds until the next waiting operation is due. Null if none waits, or if all are
+-- held.
+-- index: the partial index of active operations, batch_operation_holds (released_at IS NULL)
+-- bound: the active operations
+-- params: stepping (ids whose step is still running), now (null: the clock)
+-- GREATEST ignores nulls, so the compared value must not be null.
+SELECT extract(epoch FROM min(greatest(w.until, w.now)) - min(w.now))::float8 AS due_s
+  FROM (SELECT greatest(o.wait_until, o.paced_until, o.not_before) AS until,
+               coalesce(%(now)s::timestamptz, clock_timestamp()) AS now
+          FROM awa.batch_operations o
+         WHERE o.state IN ('pending', 'scanning', 'running') AND o.waits_for IS NULL
+           AND o.id <> ALL (%(stepping)s::uuid[])) w
+ WHERE w.until IS NOT NULL
+   AND NOT EXISTS (SELECT FROM awa.batch_operation_holds h WHERE h.released_at IS NULL)
+
+
+-- name: pause
+-- Makes an operation wait, so that others run first.
+-- params: id, runner, pause_s
+UPDATE awa.batch_operations
+   SET wait_until = clock_timestamp() + make_interval(secs => %(pause_s)s::float8),
+       runner_instance = %(runner)s,
+       updated_at = clock_timestamp()
+ WHERE id = %(id)s AND state IN ('pending', 'scanning', 'running', 'cancelling')
+RETURNING id
+
+
+-- name: switch_shared
+-- Prevents changes of the switch that holds all operations, until the transaction ends.
+-- bound: waits for a transaction that is changing the switch
+-- Steps share this lock. A transaction that changes the switch waits for them.
+SELECT awa.lock_gate(awa.operations_lock(), 0, 'shared')
+
+
+-- name: publish_kinds
+-- Stores the operation kinds of this version, for awa.submit_batch_operation.
+-- params: names
+WITH removed AS (
+    DELETE FROM awa.batch_operation_kinds WHERE name <> ALL (%(names)s)
+)
+INSERT INTO awa.batch_operation_kinds (name) SELECT unnest(%(names)s::text[]) ON CONFLICT DO NOTHING
+
+
+-- name: by_any_plan
+-- Undoes run/by_index, for a statement that reads the whole backlog.
+SELECT set_config('enable_seqscan', NULL, true), set_config('enable_bitmapscan', NULL, true)
+
+
+-- name: conflicts
+-- Returns the number of an operation's unique conflicts, or no row.
+-- index: batch_operation_totals primary key
+-- params: id
+SELECT t.items FROM awa.batch_operation_totals t
+ WHERE t.operation_id = %(id)s AND t.outcome = 'errored' AND t.reason = 'unique_conflict'
+
+
+-- name: meter
+-- Returns each submission and each end of an operation once. The record of a rule has neither.
+-- index: the partial index of active operations, batch_operations (finalized_at), primary keys
+-- bound: one operation; or the active ones, and those that ended in the last hour
+-- params: id (null: all)
+WITH unmetered AS MATERIALIZED (
+    SELECT o.id, o.op_kind, o.state, e.is_end
+      FROM awa.batch_operations o, unnest(ARRAY[false, true]) e(is_end)
+     WHERE o.id = ANY (ARRAY(
+               SELECT %(id)s::uuid
+               UNION ALL
+               SELECT id FROM awa.batch_operations
+                WHERE %(id)s::uuid IS NULL
+                  AND state IN ('pending', 'scanning', 'running', 'paused', 'cancelling')
+               UNION ALL
+               SELECT id FROM awa.batch_operations
+                WHERE %(id)s::uuid IS NULL AND finalized_at > now() - interval '1 hour'))
+       AND (o.finalized_at IS NOT NULL OR NOT e.is_end)
+       AND (o.hold_jobs OR NOT EXISTS (SELECT FROM awa.rules r WHERE r.id = o.id OFFSET 0))
+       AND NOT EXISTS (SELECT FROM awa.metered_operations m
+                        WHERE m.operation_id = o.id AND m.is_end = e.is_end OFFSET 0)
+       FOR NO KEY UPDATE OF o SKIP LOCKED
+), metered AS (
+    INSERT INTO awa.metered_operations SELECT u.id, u.is_end FROM unmetered u
+    ON CONFLICT DO NOTHING RETURNING operation_id AS id, is_end
+)
+SELECT u.op_kind, u.state, u.is_end FROM unmetered u JOIN metered USING (id, is_end)

@@ -1,1 +1,0 @@
-"""Which jobs an operation would change, and the plan that binds a submission to them."""

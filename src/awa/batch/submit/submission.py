@@ -1,0 +1,479 @@
+"""Check an operation and record it in one database.
+
+Everything that can be wrong is checked before anything is written, because an operation may change
+millions of jobs.
+
+A plan token carries the bound of its preview. The transaction that records the operation stores
+the ids of the jobs within that bound, and is rolled back if they differ too much from the preview.
+A request for an approval stores its jobs, too. However long the operation then waits, its scan
+leaves out every other job, and counts it in `arrived_later`.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager
+from dataclasses import asdict, dataclass, replace
+from datetime import datetime
+from functools import partial
+from typing import Any, TypedDict
+from uuid import UUID
+
+from psycopg import sql
+from psycopg.types.json import Jsonb
+
+from awa.batch import kinds
+from awa.batch.kinds.base import UNDO
+from awa.batch.kinds.cancel import Cancel
+from awa.batch.operation import SubmitOptions
+from awa.batch.request import (
+    approval,
+    compared_keys,
+    indirect_stops,
+    plan,
+    prefetched,
+    queue_limits,
+    rivals,
+)
+from awa.batch.request.candidates import Candidates, candidates, count_of
+from awa.batch.request.descendants import count_descendants
+from awa.batch.request.plan import Bound, Count, ParsedOperation, Plan, PlanSubject
+from awa.batch.request.records import read
+from awa.batch.request.time_limits import PREVIEW_MAX_MS
+from awa.batch.request.trial import new_trial
+from awa.batch.submit import holding, skips
+from awa.batch.submit.drift import PlanDrifted, drift_between
+from awa.core.checks import (
+    JOB_ID_MAX,
+    PRIORITY_DEFAULT,
+    check_actor,
+    check_idempotency_key,
+    check_priority,
+    check_reason,
+    check_rows_per_second,
+    check_whole_number,
+)
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.errors import Conflict, invalid_field, invalid_fields
+from awa.core.options import check_run_at
+from awa.core.pydantic_errors import unknown_field
+from awa.core.query.filter import JobFilter
+from awa.core.settings import PlanLimits
+
+
+class Options(SubmitOptions, total=False):
+    """The options of a submission, with those that the interface sets."""
+
+    actor: str | None  # the authenticated caller; None records the database's session_user
+    allow_all: bool  # confirms an empty filter
+    plan_limits: PlanLimits | None
+    plan_max_ms: int
+    overtakes: Sequence[UUID]  # the operations that an operator has chosen to go ahead of
+    follows: Sequence[UUID]  # and to wait for
+
+
+class SubmitParams(TypedDict):
+    """The checked parameters of the statements that record an operation."""
+
+    op_kind: str
+    filter: Jsonb
+    spec: Jsonb
+    actor: str | None
+    reason: str | None
+    priority: int
+    max_rows_per_second: int | None
+    not_before: datetime | None
+    max_jobs: int | None
+    hold_jobs: bool | None  # None: the kind decides
+    overtakes: list[UUID]
+    trial: Jsonb | None
+    idempotency_key: str | None
+    undo_of: UUID | None
+    continues: UUID | None
+    first_operation: UUID | None  # of a continuation's chain
+    # The parts in a fleet share these two values. With None, the database chooses them.
+    new_id: UUID | None
+    submitted_at: datetime | None
+
+
+async def submission_of(
+    conn: Connection, op_kind: str, filter: Any, spec: Any, options: Options
+) -> Submission:
+    """Check a request. Raises `ValidationError`."""
+    operation = ParsedOperation.parse(op_kind, filter, spec)
+    if operation.filter.is_empty() and not options.get("allow_all"):
+        raise empty_filter(operation.filter)
+    params = submit_params(operation.subject, options)
+    for predicate in operation.filter.predicates:
+        await run.value(conn, "awa.json_predicate", {"text": predicate})
+    await queue_limits.check(conn, operation.spec, operation.filter)
+    await compared_keys.check(conn, operation.spec, operation.filter)
+    jobs = candidates(operation.spec, operation.filter)
+    return Submission(operation.subject, jobs, options, params)
+
+
+@dataclass(frozen=True, slots=True)
+class Submission:
+    """A checked request, with what is needed to compare it with a plan."""
+
+    subject: PlanSubject
+    candidates: Candidates
+    options: Options
+    params: SubmitParams
+    why: str | None = None
+    """The reason for an approval that a continuation has inherited."""
+
+    async def count(self, conn: Connection, recorded: Recorded | None = None) -> tuple[int, int]:
+        """Return the number of jobs, and of the descendants that change with them.
+
+        These are the jobs that match now, unless `recorded` has confirmed ones.
+        """
+        stored = recorded and recorded.counts
+        jobs = self.candidates
+        confirmed_by = (
+            recorded.id if recorded and stored and self.params["undo_of"] is None else None
+        )
+        async with self._reading(conn):
+            jobs = await jobs.narrowed(conn)
+            count, _ = count_of(stored or await jobs.read(conn, jobs.counts))
+            return count.jobs, await count_descendants(conn, self.subject, jobs.read, confirmed_by)
+
+    @property
+    def for_policy(self) -> approval.PolicySubject:
+        """The subject of `approval.reason_for`."""
+        return approval.PolicySubject(
+            op_kind=self.subject.op_kind,
+            filter=self.subject.filter.to_json(),
+            spec=self.subject.spec,
+            undo_of=self.params["undo_of"],
+            max_jobs=self.params["max_jobs"],
+        )
+
+    @property
+    def _max_ms(self) -> int:
+        return self.options.get("plan_max_ms", PREVIEW_MAX_MS)
+
+    def _reading(self, conn: Connection) -> AbstractAsyncContextManager[None]:
+        return self.candidates.reading(conn, self._max_ms, "nothing was submitted")
+
+    async def refuse_rivals(self, conn: Connection) -> None:
+        """Raise `Conflict` for a new cancellation whose jobs another operation is taking away.
+
+        A start time decides its turn, and a repeated request returns the first operation.
+        """
+        params = self.params
+        if params["op_kind"] != Cancel.name:
+            return
+        if (start := params["not_before"]) and start > await run.value(conn, "db/now"):
+            return
+        if (key := params["idempotency_key"]) and await read.submitted_with(conn, key):
+            return
+        decided = [*params["overtakes"], *self.options.get("follows", ())]
+        await rivals.refuse(
+            conn, self._parsed, self.candidates, params["priority"], decided=decided
+        )
+
+    @property
+    def _parsed(self) -> ParsedOperation:
+        """The kind and the filter of an operation other than an undo."""
+        subject = self.subject
+        parsed = ParsedOperation(kinds.parse(subject.op_kind, subject.spec), subject.filter)
+        return parsed if self.params["continues"] is None else parsed.continued()
+
+    async def record(
+        self, conn: Connection, plan_token: str | None, why: str | None = None
+    ) -> UUID | None:
+        """Record the operation and return its id, or None if its idempotency key was used before.
+
+        Under an approval policy, its jobs are counted. With `why`, it needs an approval anyway.
+        """
+        await self.refuse_rivals(conn)
+        if plan_token is None:
+            return await self._under_policy(conn, self._insert_without_plan, why)
+        insert = partial(self.insert_and_check_plan, plan_token=plan_token)
+        return await self._under_policy(conn, insert, why)
+
+    async def record_part(
+        self, conn: Connection, plan_token: str | None, why: str | None
+    ) -> UUID | None:
+        """As `record`, for a fleet whose databases have all checked their plans a moment ago."""
+        if plan_token is None:
+            return await self._under_policy(conn, self._insert_without_plan, why)
+        insert = partial(self._insert_with_checked_plan, plan_token=plan_token)
+        return await self._under_policy(conn, insert, why)
+
+    async def _under_policy(
+        self,
+        conn: Connection,
+        insert: Callable[[Connection], Awaitable[Recorded | None]],
+        why: str | None,
+    ) -> UUID | None:
+        """Insert the operation, and decide in the same transaction whether it needs an approval."""
+        why = why or self.why
+        async with conn.transaction():
+            if why is None and await approval.policy(conn) is None:
+                recorded = await insert(conn)
+            else:
+                async with self._reading(conn):
+                    if recorded := await insert(conn):
+                        await self._apply_policy(conn, recorded, why)
+            if recorded and recorded.holds_jobs:
+                await self._complete_hold(conn, recorded)
+        return None if recorded is None else recorded.id
+
+    async def _apply_policy(self, conn: Connection, recorded: Recorded, why: str | None) -> None:
+        jobs = await self.candidates.narrowed(conn)
+        why = why or await self._reason_with_others(conn, recorded)
+        await apply_policy(conn, recorded.id, self.subject, jobs, stored=recorded.counts, why=why)
+
+    async def _complete_hold(self, conn: Connection, recorded: Recorded) -> None:
+        """Confirm the jobs that workers may have prefetched, and give a hold by ids its jobs."""
+        if recorded.counts and (claimed := recorded.counts[0].get("claimed")):
+            params = {"operation": recorded.id, "ids": claimed}
+            await run.count(conn, "submit/confirm_claimed", params)
+        await holding.at_submission(conn, recorded.id, self.subject.filter, self._max_ms)
+
+    async def _reason_with_others(self, conn: Connection, recorded: Recorded) -> str | None:
+        """Return why it needs an approval, if its command submits other operations, too."""
+        if not approval.other_jobs.get():
+            return None
+        jobs, descendants = await self.count(conn, recorded)
+        jobs = min(jobs, self.params["max_jobs"] or jobs)
+        return await approval.reason_for(conn, self.for_policy, jobs + descendants)
+
+    async def _insert_without_plan(self, conn: Connection) -> Recorded | None:
+        """Insert the operation. Its jobs are stored only if it selects among given ids."""
+        recorded = await self._insert_row(conn)
+        if recorded is None or self.candidates.among is None:
+            return recorded
+        async with self._reading(conn):
+            jobs = await self.candidates.narrowed(conn)
+            return replace(recorded, counts=await self._confirm(conn, recorded, jobs))
+
+    async def insert_and_check_plan(self, conn: Connection, plan_token: str) -> Recorded | None:
+        """Insert the operation with the jobs of its plan, unless that has expired or drifted."""
+        planned, now = await plan.unsealed(conn, plan_token, self.subject)
+        async with self._reading(conn):
+            # A repeated request returns the first operation, however much has changed since.
+            if (recorded := await self._insert_row(conn)) is None:
+                return None
+            planned.check_fresh(now)
+            counts, count = await self._bind(conn, recorded, planned)
+            self._check_drift(planned, counts, count)
+        return replace(recorded, counts=counts)
+
+    async def _insert_with_checked_plan(self, conn: Connection, plan_token: str) -> Recorded | None:
+        """Insert the operation with the jobs of its plan."""
+        planned, _ = await plan.unsealed(conn, plan_token, self.subject)
+        async with self._reading(conn):
+            if (recorded := await self._insert_row(conn)) is None:
+                return None
+            counts, _ = await self._bind(conn, recorded, planned)
+        return replace(recorded, counts=counts)
+
+    async def _insert_row(self, conn: Connection) -> Recorded | None:
+        """Return the new operation, or None if its idempotency key was used before."""
+        row = await run.row(conn, "submit/submit", self.params)
+        return None if row is None else Recorded(row["id"], row["hold_jobs"])
+
+    def _check_drift(self, planned: Plan, counts: list[Row], count: Count) -> None:
+        """Raise PlanDrifted if the stored jobs differ too much from the preview."""
+        if self.subject.spec.get("also_ran"):  # every job of the undone operation is meant
+            return
+        limits = self.options.get("plan_limits") or PlanLimits()
+        tolerance = limits.tolerance(planned.count.jobs)
+        drift = drift_between(planned.count, count, tolerance)
+        if drift and drift_between(planned.count, _not_run(counts, count), tolerance):
+            raise PlanDrifted.of(drift)
+
+    async def _bind(
+        self, conn: Connection, recorded: Recorded, planned: Plan
+    ) -> tuple[list[Row], Count]:
+        """Store which jobs of its plan an operation may change, and return their counts."""
+        subject = self.subject
+        jobs = await self.candidates.narrowed(conn)
+        previewed_at = planned.bound.counted_at or planned.made_at
+        preview = {
+            "id": recorded.id,
+            "jobs": planned.count.jobs,
+            "unchecked": planned.count.unchecked,
+            "at": previewed_at,
+        }
+        await run.count(conn, "submit/note_previewed", preview)
+        counts = await self._confirm(conn, recorded, jobs, planned.bound)
+        skipped = await skips.store(
+            conn,
+            recorded.id,
+            subject,
+            jobs,
+            planned=planned.count,
+            counts=counts,
+            max_ms=self._max_ms,
+        )
+        return counts, replace(count_of(counts)[0], skipped=skipped)
+
+    async def _confirm(
+        self, conn: Connection, recorded: Recorded, jobs: Candidates, bound: Bound | None = None
+    ) -> list[Row]:
+        subject = self.subject
+        claimed = None
+        if recorded.holds_jobs and subject.op_kind != UNDO:
+            claimed = prefetched.candidates(self._parsed, jobs)
+        return await _confirm_jobs(conn, recorded.id, subject, jobs, bound, claimed=claimed)
+
+
+@dataclass(frozen=True, slots=True)
+class Recorded:
+    """A new operation, and the counts of its confirmed jobs if it had a plan token."""
+
+    id: UUID
+    holds_jobs: bool
+    counts: list[Row] | None = None
+
+
+async def _confirm_jobs(
+    conn: Connection,
+    operation_id: UUID,
+    subject: PlanSubject,
+    jobs: Candidates,
+    bound: Bound | None = None,
+    *,
+    claimed: Candidates | None = None,
+) -> list[Row]:
+    """Store the matching jobs within the bound, and return their counts.
+
+    Each row also has the ids of the `claimed` jobs, which are neither stored nor counted.
+    """
+    params = {"operation": operation_id, "needs_failure": _needs_failure(subject)}
+    fragments: dict[str, sql.Composable] = {"claimed": sql.NULL}
+    if claimed is not None:
+        ids = run.statement("request/ids_of_jobs")
+        fragments["claimed"] = ids.format(jobs=claimed.jobs, filter=claimed.where)
+        params |= claimed.params
+    store = partial(Candidates.read, **params, **asdict(bound or Bound()))
+    if subject.op_kind != UNDO:
+        fragments["has_run"] = run.statement("submit/has_run")
+        return await store(jobs, conn, "submit/confirm_jobs", fragments)
+    # No job can join the items of an ended operation, so only the items of a search are stored.
+    # That includes the jobs that can't be restored, which the undo reports as skipped.
+    if jobs.among is not None:
+        all_jobs = replace(jobs, where=sql.SQL("true"))
+        fragments["has_run"] = sql.SQL("false")
+        await store(all_jobs, conn, "submit/confirm_jobs", fragments)
+    return await jobs.read(conn, jobs.counts)
+
+
+def _needs_failure(subject: PlanSubject) -> bool:
+    """Return whether a job begins to match with its first failure, and so is a new arrival."""
+    job_filter = subject.filter
+    by_error = (
+        job_filter.error_contains
+        or job_filter.error_fingerprint
+        or job_filter.failed_at_gte
+        or job_filter.errored_at_gte
+    )
+    return bool(by_error or (job_filter.attempt_gte and not subject.spec.get("running")))
+
+
+def _not_run(counts: list[Row], count: Count) -> Count:
+    """Return a count without the jobs that have run since, which the preview may have missed."""
+    rows = [
+        row | {name: row[name] - row.get(f"{name}_run", 0) for name in ("jobs", "noop")}
+        for row in counts
+    ]
+    return replace(count_of(rows)[0], skipped=count.skipped)
+
+
+async def apply_policy(
+    conn: Connection,
+    operation_id: UUID,
+    subject: PlanSubject,
+    jobs: Candidates,
+    *,
+    stored: list[Row] | None = None,
+    why: str | None = None,
+) -> bool:
+    """Count the jobs of a pending operation for the approval policy. Returns whether it waits for
+    an approval, which then covers exactly these jobs.
+
+    `stored` is the result of `_confirm_jobs`, if it was called. With `why`, it waits in any case.
+    """
+    counts = stored or await jobs.read(conn, jobs.counts)
+    confirmed_by = operation_id if stored and subject.op_kind != UNDO else None
+    descendants = await count_descendants(conn, subject, jobs.read, confirmed_by)
+    why = why or await indirect_stops.reason(conn, subject, jobs, descendants)
+    if not await approval.is_needed(conn, operation_id, count_of(counts)[0].jobs, descendants, why):
+        await approval.note_preview(conn, operation_id, counts, descendants)
+        return False
+    counts = stored or await _confirm_jobs(conn, operation_id, subject, jobs)
+    await approval.note_preview(conn, operation_id, counts, descendants, why)
+    return True
+
+
+def submit_params(
+    subject: PlanSubject, options: Options, undo_of: UUID | None = None
+) -> SubmitParams:
+    """Check the options and return the parameters of the statements that record an operation."""
+    # An ignored `max_job` would change every matching job.
+    if unknown := sorted(options.keys() - Options.__annotations__.keys()):
+        option_names = SubmitOptions.__annotations__
+        raise invalid_fields("options", [unknown_field(name, option_names) for name in unknown])
+    rate = options.get("max_rows_per_second")
+    max_jobs = options.get("max_jobs")
+    key = options.get("idempotency_key")
+    not_before = options.get("not_before")
+    if not isinstance(hold := options.get("hold_jobs"), bool | None):
+        raise invalid_field("hold_jobs", f"expected true or false, got {hold!r}")
+    trial = new_trial(subject.op_kind, options.get("trial"))
+    actor = options.get("actor")
+    return {
+        "hold_jobs": hold,
+        "overtakes": list(options.get("overtakes", ())),
+        "trial": None if trial is None else Jsonb(trial),
+        "new_id": None,
+        "submitted_at": None,
+        "op_kind": subject.op_kind,
+        "filter": Jsonb(subject.filter.to_json()),
+        "spec": Jsonb(subject.spec),
+        "undo_of": undo_of,
+        "continues": None,
+        "first_operation": None,
+        "actor": None if actor is None else check_actor(actor),
+        "reason": check_reason(options.get("reason")),
+        "priority": check_priority(options.get("priority", PRIORITY_DEFAULT)),
+        "max_rows_per_second": None if rate is None else check_rows_per_second(rate),
+        "not_before": None if not_before is None else check_run_at(not_before, field="not_before"),
+        "max_jobs": None
+        if max_jobs is None
+        else check_whole_number(max_jobs, "max_jobs", 1, JOB_ID_MAX),
+        "idempotency_key": None if key is None else check_idempotency_key(key),
+    }
+
+
+def empty_filter(job_filter: JobFilter) -> Exception:
+    """Return the error for an operation that would change every job."""
+    problem = "has an empty list of ids" if job_filter.matches_nothing() else "is empty"
+    return invalid_field(
+        "filter",
+        f"{problem}; an operation without a filter changes every job",
+        hint="pass a filter, or confirm with allow_all=True (--all) that you mean every job",
+    )
+
+
+async def existing(conn: Connection, params: SubmitParams) -> UUID:
+    """Return the operation with this idempotency key. Raises `Conflict` if it isn't the same."""
+    row = await run.row(conn, "submit/by_idempotency_key", params)
+    key = params["idempotency_key"]
+    if row is None:
+        raise Conflict(
+            f"the operation with idempotency key {key!r} has just been deleted",
+            hint="submit it again",
+        )
+    if not row["same"]:
+        raise Conflict(
+            f"idempotency key {key!r} belongs to another request",
+            hint="use a new key for a new request; to repeat a request, replace relative times "
+            "such as age:>1h with fixed ones",
+            details={"id": str(row["id"])},
+        )
+    operation_id: UUID = row["id"]
+    return operation_id

@@ -1,1 +1,0 @@
-"""Check an operation against its plan, and store it."""

@@ -1,1 +1,0 @@
-"""Undo an operation with a new one."""

@@ -1,1 +1,0 @@
-"""Report how far an operation is, and how it ended."""
