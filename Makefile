@@ -198,20 +198,12 @@ sql-check: $(STAMP) ## Check the functions of both storages with plpgsql_check, 
 	    $(BIN)/python -m pytest -rfEs tests/core/db/test_plpgsql_check.py $(ARGS)
 
 .PHONY: pg15
-pg15: $(STAMP) ## Run the main tests of SQL on PostgreSQL 15 (PG15_BIN)
-	$(ON_PG15) $(PYTEST) -m "crosschecked and server" $(ARGS)
-
-.PHONY: pg15-rest
-pg15-rest: $(STAMP) ## Run the other tests of SQL on PostgreSQL 15
-	$(ON_PG15) $(PYTEST) -m "server and not crosschecked and not long and not soak" $(ARGS)
+pg15: $(STAMP) ## Run the tests of SQL again, on PostgreSQL 15 (PG15_BIN)
+	$(ON_PG15) $(PYTEST) -m "server and not long and not soak" $(ARGS)
 
 .PHONY: canonical
-canonical: $(STAMP) ## Run the main tests of SQL on the canonical storage
-	AWA_TEST_STORAGE=canonical $(PYTEST) -m "crosschecked and storage and not slow" $(ARGS)
-
-.PHONY: canonical-rest
-canonical-rest: $(STAMP) ## Run the other tests of SQL on the canonical storage
-	AWA_TEST_STORAGE=canonical $(PYTEST) -m "storage and (slow or not crosschecked) and not long and not soak" $(ARGS)
+canonical: $(STAMP) ## Run the tests of SQL again, on the canonical storage
+	AWA_TEST_STORAGE=canonical $(PYTEST) -m "storage and not long and not soak" $(ARGS)
 
 .PHONY: selection
 selection: $(STAMP) ## Measure the tests, and choose those of `make test` again; takes about half an hour
@@ -265,10 +257,10 @@ dist: $(DIST)/.made ## Build the sdist and the wheel in dist, and check them; up
 	$(DIST)/bin/python -m tests.package.check
 
 .PHONY: ci
-ci: site test sql-check rest essential pooler pg15 canonical lowest ## Run everything that a change has to pass
+ci: site test sql-check rest essential pooler lowest ## Run everything that a change has to pass
 
 .PHONY: ci-full
-ci-full: ci long pg15-rest canonical-rest newest compat deployment dist ## Run everything that a release has to pass
+ci-full: ci long pg15 canonical newest compat deployment dist ## Run everything that a release has to pass
 
 .PHONY: constraints
 constraints: ## Update constraints.txt to the newest versions

@@ -14,13 +14,13 @@ from tests.selection import choose
 @pytest.mark.parametrize(
     ("file", "own_markers", "fixtures", "markers"),
     [
-        ("batch/test_new.py", "", "databases", "selected crosschecked server storage"),
-        ("batch/test_new.py", "", "", "selected crosschecked"),
-        ("batch/test_new.py", "slow", "databases", "selected crosschecked"),
-        ("batch/test_new.py", "", "databases chromium", "selected crosschecked"),
+        ("batch/test_new.py", "", "databases", "selected server storage"),
+        ("batch/test_new.py", "", "", "selected"),
+        ("batch/test_new.py", "slow", "databases", "selected"),
+        ("batch/test_new.py", "", "databases chromium", "selected"),
         ("batch/test_new.py", "long", "databases", ""),
         ("batch/test_undo.py", "", "databases", "server storage"),
-        ("contrib/test_new.py", "", "databases", "selected crosschecked newest"),
+        ("contrib/test_new.py", "", "databases", "selected newest"),
         ("contrib/test_new.py", "long", "databases", "newest"),
         ("contrib/test_new.py", "soak", "databases", ""),
     ],
@@ -39,14 +39,6 @@ def test_selection_names_tests_of_measured_files_and_takes_new_files_whole(tmp_p
     passes.write_selection(chosen + left_out, chosen)
     tests = [chosen[0], *left_out, "tests/a.py::new", "tests/new.py::one"]
     assert list(filter(passes.is_selected, tests)) == [chosen[0], "tests/new.py::one"]
-
-
-def test_smaller_selection_takes_no_test_from_the_other_server_and_storage(tmp_path, monkeypatch):
-    test = "tests/batch/test_new.py::test_new"
-    monkeypatch.setattr(passes, "SELECTION", tmp_path / "chosen.txt")
-    passes.write_selection([test], [])
-    markers = passes.markers_of_passes(test, set(), {"databases"})
-    assert list(markers) == ["crosschecked", "server", "storage"]
 
 
 def test_choice_prefers_cheap_tests_and_keeps_each_folder_and_required_tests():
