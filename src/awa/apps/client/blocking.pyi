@@ -2802,7 +2802,7 @@ class Client:
                 failed job blocks the later jobs. With "continue", the next job starts anyway.
             debounce: Run only the last of several calls with the same key. See `awa.Debounce`.
             scope: Pass `[]` if the task's unique and debounced jobs belong to no tenant, or if
-                their arguments identify it. Equal calls then merge, whoever makes them. By default,
+                their arguments identify it. Equal calls then merge across all tenants. By default,
                 they merge within the scope that `awa.before_enqueue` declares.
             on_completed: A synchronous function that receives the job and returns follow-up jobs
                 (argument objects or drafts). They are inserted in the transaction that completes
@@ -2882,7 +2882,7 @@ class Client:
                 failed job blocks the later jobs. With "continue", the next job starts anyway.
             debounce: Run only the last of several calls with the same key. See `awa.Debounce`.
             scope: Pass `[]` if the task's unique and debounced jobs belong to no tenant, or if
-                their arguments identify it. Equal calls then merge, whoever makes them. By default,
+                their arguments identify it. Equal calls then merge across all tenants. By default,
                 they merge within the scope that `awa.before_enqueue` declares.
             on_completed: A synchronous function that receives the job and returns follow-up jobs
                 (argument objects or drafts). They are inserted in the transaction that completes
@@ -2960,7 +2960,7 @@ class Client:
                 failed job blocks the later jobs. With "continue", the next job starts anyway.
             debounce: Run only the last of several calls with the same key. See `awa.Debounce`.
             scope: Pass `[]` if the task's unique and debounced jobs belong to no tenant, or if
-                their arguments identify it. Equal calls then merge, whoever makes them. By default,
+                their arguments identify it. Equal calls then merge across all tenants. By default,
                 they merge within the scope that `awa.before_enqueue` declares.
             on_completed: A synchronous function that receives the job and returns follow-up jobs
                 (argument objects or drafts). They are inserted in the transaction that completes

@@ -185,7 +185,7 @@ class WorkerProcess:
             self._process.kill()
 
     def has_unfinished(self) -> bool:
-        """Return whether an attempt can run again if the process ends, as far as it has told."""
+        """Return whether the process has reported an attempt that can run again if it ends."""
         if self._starts_file.closed:
             return False
         # A handler that outlives its attempt has no cell. After a shutdown, no runtime is left.

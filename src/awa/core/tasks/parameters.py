@@ -44,7 +44,7 @@ class Accepted(TypedDict, total=False):
     fields: dict[str, Accepted]
     required: list[str]
     extra: str
-    """What an object does with other fields: `forbid`, `allow`, `drop` if it ignores them
+    """The treatment of an object's other fields: `forbid`, `allow`, `drop` if it ignores them
     explicitly, or `ignore` if it says nothing, so that a job waits for another worker."""
     items: Accepted
     """The items of a list, or the values of a dict."""

@@ -1,4 +1,4 @@
-"""Who uses an open transaction of a SQLAlchemy session, and whose work it contains.
+"""Track the users of a SQLAlchemy session's open transaction, and their uncommitted work.
 
 A `scoped_session` belongs to a thread, and jobs share threads. They may share a transaction for as
 long as it has only read. Once it contains somebody's work, the others are refused, because they
@@ -82,7 +82,7 @@ class OpenTransaction:
         self.owner.transactions.add(self)
 
     def forget(self) -> None:
-        """Remove it from the open transactions, and wake whoever waits for it."""
+        """Remove it from the open transactions, and wake the users that wait for it."""
         with self.changed:
             if self.is_open:
                 del OPEN[self.session]
@@ -156,7 +156,7 @@ class OpenTransaction:
     def _writers(self, *, asks_database: bool) -> set[User]:
         """Return the users whose work is in the transaction.
 
-        No event says who changes an attribute, so that is taken to be whoever has loaded the row.
+        No event says who changes an attribute, so the change counts for the row's loader.
         """
         from sqlalchemy import inspect
 
