@@ -1,11 +1,14 @@
 """Every interface can retry jobs in another queue, and with another priority."""
 
 import json
+import re
 
 import pytest
 
+from awa.core.errors import ValidationError
 from tests.batch.kinds.states import add_letters, fail
 from tests.batch.kit import WORK, jobs_by, run_to_end, value
+from tests.fixtures.refusals import fields
 
 SLOW = {"queue": "slow", "priority": 4}
 FORM = {"q": "kind:work", "op_kind": "retry", "retry.queue": "slow", "retry.priority": "4"}
@@ -52,9 +55,21 @@ async def test_console_gives_dead_letters_the_same_queue_and_priority(conn, cons
     assert await value(conn, "SELECT spec FROM awa.batch_operations") == SLOW
 
 
-async def test_priority_alone_stays_the_priority_of_the_operation_in_python(client, caplog):
-    operation = await client.bulk.retry(WORK, priority=1)
-    assert (operation["priority"], operation["spec"]) == (1, {})
-    assert "preview=True" in operation["warnings"][-1]
-    assert caplog.text.count("preview=True") == 1
-    assert (await client.bulk.retry(WORK, priority=1, preview=True))["spec"] == {"priority": 1}
+async def test_priority_alone_is_refused_in_python_with_both_spellings(client):
+    with pytest.raises(ValidationError, check=fields("priority")) as refused:
+        await client.bulk.retry(WORK, priority=1)
+    assert await client.list_batch_operations() == []
+
+    submitted = []
+    for call in re.findall(r"submit_batch_operation\(.*?\)", refused.value.hint):
+        operation = await eval(f"client.{call}", {"client": client, "filter": WORK})
+        submitted.append((operation["spec"], operation["priority"]))
+    assert submitted == [({"priority": 1}, 2), ({}, 1)]
+
+
+async def test_priority_belongs_to_the_jobs_in_a_preview_and_with_a_queue(client):
+    preview = await client.bulk.retry(WORK, priority=1, preview=True)
+    operation = await client.bulk.submit(preview)
+    assert (operation["spec"], operation["priority"]) == ({"priority": 1}, 2)
+    operation = await client.bulk.retry(WORK, queue="slow", priority=1)
+    assert (operation["spec"], operation["priority"]) == ({"queue": "slow", "priority": 1}, 2)

@@ -53,8 +53,8 @@ class Retry(Kind):
     summary = "Retry the failed jobs of a search."
     python_help: ClassVar = {
         "available": "Also include jobs whose retry is already due.",
-        "priority": "With `queue` or `preview`, the jobs' new priority. Otherwise, the operation's "
-        "own priority.",
+        "priority": "The jobs' new priority. It needs `queue` or `preview`, because on its own it "
+        "could also mean the priority of the operation.",
     }
     command_note = "Offers its dead letters too."
     command_details = (

@@ -22,7 +22,6 @@ from awa.core.errors import (
     invalid_fields,
 )
 from awa.core.pydantic_errors import unknown_field
-from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.warning_codes import with_plain_warnings
 
@@ -296,32 +295,13 @@ class BulkBase[OperationResult, PreviewResult]:
         async def call() -> Operation | BulkPreview:
             _refuse_unknown(options, spec)
             if not _is_preview(preview, options):
-                if op_kind == "retry" and spec["queue"] is None and spec["priority"] is not None:
-                    return await self._retry_with_own_priority(spec, filter, options)
+                _refuse_ambiguous_priority(op_kind, spec)
                 return await self._client.submit_batch_operation(
                     op_kind, spec, filter, **_with_reason(options, spec)
                 )
             return _with_summary(await self._client._preview_with_codes(op_kind, spec, filter))
 
         return cast("OperationResult | PreviewResult", self._run(call()))
-
-    async def _retry_with_own_priority(
-        self,
-        spec: Mapping[str, Any],
-        filter: str | JobFilter | Mapping[str, Any] | None,
-        options: Mapping[str, Any],
-    ) -> Operation:
-        """Keep the meaning that `retry(priority=…)` had before the spec got that field."""
-        operation = await self._client.submit_batch_operation(
-            "retry", {**spec, "priority": None}, filter, priority=spec["priority"], **options
-        )
-        warning = (
-            "Without `queue` or `preview`, `priority` is the operation's own priority, so the jobs "
-            "keep theirs. To change it, call retry with preview=True, and submit the preview."
-        )
-        remarks.log([warning])
-        operation["warnings"] = [*operation.get("warnings", ()), warning]
-        return operation
 
     async def _submit(
         self, preview: Mapping[str, Any], allow_all: bool, options: SubmitOptions
@@ -392,6 +372,18 @@ def _is_preview(preview: object, options: Mapping[str, Any]) -> bool:
     if problems:
         raise invalid_fields("options", problems)
     return True
+
+
+def _refuse_ambiguous_priority(op_kind: str, spec: Mapping[str, Any]) -> None:
+    """Refuse a retry with only a `priority`, which programs have passed with either meaning."""
+    if op_kind == "retry" and spec["queue"] is None and (priority := spec["priority"]) is not None:
+        raise invalid_field(
+            "priority",
+            "can mean the jobs' new priority, or the priority of the operation itself",
+            hint=f'for the jobs, call submit_batch_operation("retry", {{"priority": {priority}}}, '
+            f'filter); for the operation, call submit_batch_operation("retry", {{}}, filter, '
+            f"priority={priority})",
+        )
 
 
 def _with_reason(options: Mapping[str, Any], spec: Mapping[str, Any]) -> dict[str, Any]:

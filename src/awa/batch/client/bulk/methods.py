@@ -801,8 +801,8 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
             spread_seconds: Seconds over which to distribute the jobs. Leave it empty to retry all
                 jobs at once.
             queue: New queue. By default, unchanged.
-            priority: With `queue` or `preview`, the jobs' new priority. Otherwise, the operation's
-                own priority.
+            priority: The jobs' new priority. It needs `queue` or `preview`, because on its own it
+                could also mean the priority of the operation.
             available: Also include jobs whose retry is already due.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
