@@ -13,9 +13,9 @@ import awa
 from awa.apps.client.generate import bulk_methods
 from awa.batch.client.bulk import template
 from awa.batch.kinds import KINDS
-from awa.batch.operation import SubmitOptions
 from awa.batch.pages import python_code
 from awa.batch.request import plan
+from awa.batch.request.options import SubmitOptions
 from tests.fixtures.refusals import fields
 
 

@@ -92,6 +92,8 @@ def test_every_parameter_is_documented(public):
             names.add(name.lstrip("*"))
             if name.startswith("**"):  # it may list options that another docstring explains
                 names.update(re.findall(r"`(\w+)`", text))
+                if "options of `submit_batch_operation`" in " ".join(text.split()):
+                    names.update(parameters_of(awa.AsyncClient.submit_batch_operation))
         if missing := parameters_of(thing) - names:
             problems.append(f"{path}: {', '.join(sorted(missing))}")
     assert not problems, "\n".join(problems)

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from awa.batch.preview.preview import preview_jobs as preview_operation
     from awa.batch.request.approval import in_words as approval_in_words
     from awa.batch.request.consequences.change import skipped_by_rules
+    from awa.batch.request.plan import ParsedOperation
     from awa.batch.request.queue_limits import check as check_queue_limits
     from awa.batch.request.records.short_ids import complete as complete_id
     from awa.batch.request.trial import in_words as trial_in_words
@@ -63,6 +64,7 @@ else:
             "awa.batch.request.records.short_ids": ["complete as complete_id"],
             "awa.batch.rows": ["Consequence", "Move", "Times"],
             "awa.batch.run.trial": ["FLEET"],
+            "awa.batch.request.plan": ["ParsedOperation"],
             "awa.batch.request.queue_limits": ["check as check_queue_limits"],
             "awa.batch.submit.drift": ["PlanDrifted"],
             "awa.batch.request.wording": ["headline", "reason_in_words", "result"],
@@ -80,6 +82,7 @@ __all__ = [
     "Effect",
     "Kind",
     "Move",
+    "ParsedOperation",
     "PlanDrifted",
     "PreviewOptions",
     "Result",

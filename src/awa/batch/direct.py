@@ -16,11 +16,12 @@ from uuid import UUID, uuid4
 from awa.batch.operation import FINAL_OPERATION_STATES, operation_from_row
 from awa.batch.report.outages import outlasting
 from awa.batch.request import approval
+from awa.batch.request.plan import ParsedOperation
 from awa.batch.request.records import read
 from awa.batch.rows import Operation
 from awa.batch.run.runner import Runner
 from awa.batch.submit import control
-from awa.batch.submit.submission import Options, Submission, submission_of
+from awa.batch.submit.submission import Submission, submission_of
 from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
@@ -85,6 +86,8 @@ class Bulk:
         `ValidationError`, `Conflict` if the operation needs an approval or somebody cancels it, and
         `DatabaseError` if it fails.
         """
+        options = {"actor": self.actor, "reason": reason}
+        request = ParsedOperation.parse(op_kind, filter, spec).with_options(options)
         target = self.target
         databases = target if isinstance(target, Mapping) else as_only(partial(connection, target))
         fleet = databases if is_fleet(databases) else {}
@@ -94,7 +97,7 @@ class Bulk:
                 async with responsive(databases[name]):
                     pass
             part = _Part(databases[name], fleet, self.settings, self.actor, self.max_s)
-            return await part.run(op_kind, filter, spec, reason)
+            return await part.run(request)
 
         outcome = await for_each(databases, run_in)
         log_gaps(databases, outcome)
@@ -119,12 +122,11 @@ class _Part:
     actor: str | None
     max_s: float
 
-    async def run(self, op_kind: str, filter: Any, spec: Any, reason: str | None) -> Result:
+    async def run(self, request: ParsedOperation) -> Result:
         async with self.borrow() as conn:
-            options: Options = {"allow_all": True, "actor": self.actor, "reason": reason}
-            request = await submission_of(conn, op_kind, filter, spec, options)
-            warnings = await remarks.about(conn, request.subject.filter, request.subject.spec)
-        return replace(await self._run(request), warnings=warnings)
+            submission = await submission_of(conn, request)
+            warnings = await remarks.about(conn, request.filter, request.spec.to_json())
+        return replace(await self._run(submission), warnings=warnings)
 
     async def _run(self, request: Submission) -> Result:
         until_s = monotonic() + self.max_s

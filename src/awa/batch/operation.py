@@ -1,10 +1,10 @@
-"""Batch operations: their states, options, and the row that the runner works with."""
+"""Batch operations: their states, and the row that the runner works with."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from datetime import UTC, datetime
 from enum import StrEnum
-from typing import Any, Final, Literal, TypeAlias, TypedDict, cast
+from typing import Any, Final, Literal, TypeAlias, cast
 from uuid import UUID
 
 from awa.batch.rows import Approval, ChunkTime, Trial
@@ -120,55 +120,6 @@ def _transition_hint(before: OperationState, after: OperationState) -> str:
     if before in _CANCELLED and after in _CANCELLED:
         return "it is already being cancelled and ends after its current chunk"
     return "from here it can become " + " or ".join(sorted(possible))
-
-
-class _CommonOptions(TypedDict, total=False):
-    """The options whose names aren't also fields of a spec."""
-
-    idempotency_key: str | None
-    max_rows_per_second: int | None
-    not_before: datetime | None
-    max_jobs: int | None
-    hold_jobs: bool | None
-    trial: Mapping[str, float] | None
-    plan_token: str | None
-
-
-class OptionsWithoutReason(_CommonOptions, total=False):
-    """The `SubmitOptions` of a method whose `reason` belongs to the spec."""
-
-    priority: int
-
-
-class OperationOptions(_CommonOptions, total=False):
-    """The options of every bulk operation. None means the same as omitting an option.
-
-    `AsyncClient.submit_batch_operation` explains them in full.
-
-    Attributes:
-        reason: Why you make this change. The timeline shows this text.
-        idempotency_key: Repeating a request with the same key returns the first operation.
-        max_rows_per_second: The maximum number of jobs to process per second.
-        not_before: The earliest time to start, with a time zone.
-        max_jobs: The maximum number of jobs to select.
-        hold_jobs: Keep the matching jobs from starting until the operation reaches them. By
-            default, the kind decides.
-        trial: A canary run on a sample, such as `{"jobs": 50, "min_success": 0.9}`.
-        plan_token: The token of a preview. Jobs that arrived after the preview are left out.
-    """
-
-    reason: str | None
-
-
-class SubmitOptions(OperationOptions, total=False):
-    """The `OperationOptions`, and the operation's own priority.
-
-    Attributes:
-        priority: The priority among other operations, from 1 (first) to 4 (last). The default is 2.
-            It doesn't affect the jobs' priority.
-    """
-
-    priority: int
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,8 +14,10 @@ from awa.batch.preview import lists
 from awa.batch.preview.advice.general import with_limit
 from awa.batch.preview.counting import list_reports
 from awa.batch.preview.preview import preview_jobs
-from awa.batch.request import holds, plan
-from awa.batch.request.plan import Count, Plan, PlanSubject
+from awa.batch.request import options as operation_options
+from awa.batch.request import plan
+from awa.batch.request.options import Options
+from awa.batch.request.plan import Count, ParsedOperation, Plan, PlanSubject
 from awa.batch.request.records import held_jobs, parts, read
 from awa.batch.request.records.arguments import shown_sample
 from awa.batch.request.records.later_outcomes import Since, since
@@ -33,7 +35,7 @@ from awa.batch.request.trial import KINDS_WITHOUT_RUNS
 from awa.batch.rows import Event, Hold, Item, Operation, Preview, Unmatched
 from awa.batch.submit import approval_decisions, control, delays
 from awa.batch.submit.continuation import Continuation
-from awa.batch.submit.submission import Options, submission_of
+from awa.batch.submit.submission import submission_of
 from awa.batch.submit.submit import FleetSubmission
 from awa.batch.submit.undo import preview_restored, search_of, undo_submission
 from awa.core.checks import JOB_ID_MAX, PAGE_DEFAULT_ROWS
@@ -52,14 +54,6 @@ from awa.toolkit.fleet import Target, each
 _MAY_RUN: Final = (None, "not_needed", "approved")
 _BY_JOB_AND_DATABASE: Final = Cursor[tuple[int, str]](
     tuple[Annotated[int, Field(ge=1, le=JOB_ID_MAX)], str]
-)
-_COPIED: Final = (
-    "reason",
-    "priority",
-    "max_rows_per_second",
-    "not_before",
-    "max_jobs",
-    "idempotency_key",
 )
 
 
@@ -366,8 +360,9 @@ async def preview_missing(
             missing, with_rivals=with_rivals, **limits
         )
     else:
+        request = ParsedOperation.parse(**stored)
         preview = await preview_jobs(
-            missing, **stored, masked_filter=masked_filter, with_rivals=with_rivals, **limits
+            missing, request, masked_filter=masked_filter, with_rivals=with_rivals, **limits
         )
     # Values in the filter of `operation` may be masked, and must stay so in the preview.
     for part in (preview, *preview["databases"].values()):
@@ -390,11 +385,7 @@ async def submit_missing(
     if not operation["missing"]:
         return operation
     _refuse_stopped(operation)
-    options: Any = {name: value for name, value in operation.items() if name in _COPIED}
-    options["hold_jobs"] = holds.chosen_for(operation)
-    options |= overrides | {"allow_all": True}
-    if trial := operation["trial"]:
-        options["trial"] = {"min_success": trial["min_success"]}
+    options = operation_options.checked(operation_options.stored(operation) | overrides)
     stored = await _stored_request(databases, operation)
     if (undone := operation["undo_of"]) is not None:
         prepare = partial(
@@ -404,7 +395,8 @@ async def submit_missing(
         continuation = await Continuation.of(target, operation["continues"])
         prepare = partial(continuation.submission, options=options)
     else:
-        prepare = partial(submission_of, **stored, options=options)
+        request = replace(ParsedOperation.parse(**stored), options=options)
+        prepare = partial(submission_of, request=request)
     rounds = FleetSubmission(databases, operation["id"], prepare)
     checked = await rounds.check(only(databases, operation["missing"]), overrides.get("plan_token"))
     if len(checked.unreachable) == len(operation["missing"]):

@@ -167,8 +167,8 @@ async def count_to_change(conn: Connection, chosen: DeadLetterFilter) -> int:
     """
     if chosen.fingerprint is None:
         return await count(conn, chosen)
-    preview = await batch.preview_operation(conn, "purge_dlq", chosen.for_jobs(), {})
-    return preview["total_matched"]
+    purge = batch.ParsedOperation.parse("purge_dlq", chosen.for_jobs(), {})
+    return (await batch.preview_operation(conn, purge))["total_matched"]
 
 
 @takes_target(merge.rows_by("queue"))

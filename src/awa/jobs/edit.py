@@ -32,8 +32,9 @@ async def edit_job_args(
     """
     spec = batch.KINDS["edit_args"].parse(edits)
     params = {"id": check_job_id(job_id), "edits": Jsonb(spec.to_json())}
+    operation = batch.ParsedOperation.parse(spec.name, {"ids": [job_id]}, edits)
     async with conn.transaction(force_rollback=True):  # a preview leaves its time limits behind
-        preview = await batch.preview_operation(conn, spec.name, {"ids": [job_id]}, spec.to_json())
+        preview = await batch.preview_operation(conn, operation)
     began_s = monotonic()
     while True:
         async with conn.transaction():

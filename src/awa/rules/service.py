@@ -148,9 +148,8 @@ async def preview(
     kind, bulk_spec = (
         (action, rule.spec.to_json()) if has_noops else ("set_priority", {"priority": 1})
     )
-    bulk_preview = await batch.preview_operation(
-        databases, kind, rule.filter, bulk_spec, rule=rule.spec, **options
-    )
+    operation = batch.ParsedOperation.parse(kind, rule.filter, bulk_spec)
+    bulk_preview = await batch.preview_operation(databases, operation, rule=rule.spec, **options)
     predicate = compile_filter(rule.filter)
     running = run.statement("rules/running").format(filter=predicate.sql)
     counted = await _each(databases, lambda conn: run.rows_of(conn, running, predicate.params))

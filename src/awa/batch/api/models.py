@@ -6,6 +6,8 @@ interface, and the schema of `spec` comes from the operation kinds.
 """
 
 import re
+from collections.abc import Mapping
+from datetime import datetime
 from typing import Annotated, Any, Literal, cast
 
 from pydantic import (
@@ -18,13 +20,14 @@ from pydantic import (
     StrictBool,
     StrictInt,
     StrictStr,
+    create_model,
 )
 
 from awa.batch import rows
 from awa.batch.kinds.base import KINDS, UNDO, Kind
-from awa.batch.operation import OperationState, SubmitOptions
+from awa.batch.operation import OperationState
+from awa.batch.request.options import OPTIONS, SubmitOptions
 from awa.batch.request.trial import JOBS_DEFAULT, MIN_SUCCESS_DEFAULT, SAMPLE_MAX_JOBS
-from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.query.filter import aware_datetime
 from awa.core.states import JobState
 from awa.toolkit.http.openapi import fields_of, shown
@@ -125,38 +128,6 @@ class PreviewRequest(BaseModel):
     )
 
 
-class Options(BaseModel):
-    """How an operation runs."""
-
-    reason: StrictStr | None = Field(
-        default=None, description="free text, stored with the operation"
-    )
-    idempotency_key: StrictStr | None = Field(
-        default=None,
-        description="another submission with the same key returns the first operation",
-    )
-    priority: StrictInt = Field(
-        default=PRIORITY_DEFAULT, description="priority of the operation itself, 1 (first) to 4"
-    )
-    max_rows_per_second: StrictInt | None = Field(
-        default=None, description="maximum number of jobs per second; null: no limit"
-    )
-    not_before: MomentOrUnixTime | None = Field(
-        default=None, description="earliest start, with a UTC offset"
-    )
-    max_jobs: StrictInt | None = Field(
-        default=None, description="maximum number of jobs; the scan stops there"
-    )
-    plan_token: StrictStr | None = Field(
-        default=None,
-        description="from a preview; jobs that have arrived since are left out",
-    )
-
-    def options(self) -> SubmitOptions:
-        """Return the options as `submit` and `undo` take them."""
-        return cast("SubmitOptions", self.model_dump(include=set(SubmitOptions.__annotations__)))
-
-
 class Trial(BaseModel):
     """The size of a sample, and the share of it that must succeed."""
 
@@ -166,34 +137,43 @@ class Trial(BaseModel):
     min_success: float = Field(default=MIN_SUCCESS_DEFAULT, ge=0, le=1)
 
 
-class GatedOptions(Options):
-    """How an operation with a filter runs."""
-
-    hold_jobs: StrictBool | None = Field(
-        default=None,
-        description="matching jobs don't start until the operation has reached them or has ended; "
-        "by default, the kind decides",
-    )
-    trial: Trial | None = Field(
-        default=None,
-        description="changes a sample first, and continues only if enough of its jobs succeed",
-    )
+_JSON_TYPES: dict[Any, Any] = {
+    int: StrictInt,
+    int | None: StrictInt | None,
+    str | None: StrictStr | None,
+    bool | None: StrictBool | None,
+    datetime | None: MomentOrUnixTime | None,
+    Mapping[str, float] | None: Trial | None,
+}
 
 
-class SubmitRequest(PreviewRequest, GatedOptions):
+def _options(*omitted: str) -> Any:
+    """Return a base class with a field for each option of an operation."""
+    fields: dict[str, Any] = {
+        name: (_JSON_TYPES[hint], Field(default=option.default, description=option.help))
+        for name, (hint, option) in OPTIONS.items()
+        if name not in omitted
+    }
+    return create_model("Options", __base__=_Options, **fields)
+
+
+class _Options(BaseModel):
+    def options(self) -> SubmitOptions:
+        """Return the options that the request has set."""
+        return cast("SubmitOptions", self.model_dump(include=self.model_fields_set & set(OPTIONS)))
+
+
+class SubmitRequest(PreviewRequest, _options()):  # type: ignore[misc]
     """The operation to submit."""
 
 
-class ContinueRequest(GatedOptions):
+class ContinueRequest(_options()):  # type: ignore[misc]
     """Continue an operation. A field replaces the option that the continuation would keep."""
 
     model_config = shown({"max_rows_per_second": 500})
 
-    def options(self) -> SubmitOptions:
-        return cast("SubmitOptions", self.model_dump(include=self.model_fields_set))
 
-
-class UndoRequest(Options):
+class UndoRequest(_options("hold_jobs", "trial")):  # type: ignore[misc]
     """Undo an operation. All fields are optional. A preview reads `filter` and `also_ran`."""
 
     model_config = shown({"reason": "wrong queue"}, {"filter": {"kind": "remind"}})

@@ -14,7 +14,7 @@ import typer
 from awa.batch.cli import dead_letter_option, operations
 from awa.batch.cli.bulk_options import options_of_kind, read_spec
 from awa.batch.cli.equivalent_command import KINDS_WITH_COMMAND, command_name
-from awa.batch.cli.flags import SubmitFlags, rare_option
+from awa.batch.cli.flags import SubmitFlags, flag
 from awa.batch.cli.submit import preview_operation, submit_operation
 from awa.batch.kinds import Kind
 from awa.batch.request.plan import ParsedOperation
@@ -44,12 +44,7 @@ _json_option: Final = partial(typer.Option, metavar="JSON", rich_help_panel="For
 class _Flags(SubmitFlags):
     """The options of a submission. Here, `--priority` sets the jobs' priority."""
 
-    priority: Annotated[
-        int,
-        rare_option(
-            "--operation-priority", min=1, max=4, metavar="N", help="The operation's own priority."
-        ),
-    ] = PRIORITY_DEFAULT
+    priority: flag("priority", "--operation-priority") = PRIORITY_DEFAULT  # type: ignore[valid-type]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -15,7 +15,6 @@ from awa.batch.cli.bulk_options import SpecOption, options_of_kind
 from awa.batch.cli.flags import SubmitFlags
 from awa.batch.cli.questions import NothingToChange
 from awa.batch.kinds import Kind, get
-from awa.batch.preview.preview import preview
 from awa.batch.request import approval
 from awa.batch.request.plan import ParsedOperation
 from awa.batch.rows import Operation
@@ -171,7 +170,7 @@ async def _count(
     With `everywhere`, it is also None if a database of the fleet is unreachable.
     """
     with suppress(TooSlow):
-        summary = await cli.bound(session, preview, *cli.arguments(operation))()
+        summary = await cli.preview_of(session, operation)
         return None if everywhere and summary.get("unreachable") else summary["total_matched"]
     return None
 

@@ -1,14 +1,15 @@
 """The options that all commands for submitting an operation share."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field, make_dataclass
+from datetime import datetime
 from functools import partial
-from typing import Annotated
+from typing import Annotated, Any, cast
 
 import typer
 
-from awa.batch.operation import SubmitOptions
+from awa.batch.request.options import OPTIONS, SubmitOptions
 from awa.batch.request.trial import SAMPLE_MAX_JOBS, read_trial
-from awa.core.checks import PRIORITY_DEFAULT, ROWS_PER_SECOND_MAX, check_reason
+from awa.core.checks import check_reason
 from awa.toolkit.cli.flags import Yes
 from awa.toolkit.cli.values import start_time, wrong
 
@@ -21,33 +22,39 @@ Follow = Annotated[
 All = Annotated[
     bool, rare_option("--all", help="Confirm an empty filter, which matches every job.")
 ]
-Reason = Annotated[
-    str | None, typer.Option(metavar="TEXT", help="The reason, stored with the operation.")
-]
+
+
+def flag(name: str, *names: str) -> Any:
+    """Return the annotation of the parameter that sets an option of an operation."""
+    hint, option = OPTIONS[name]
+    text = option.help
+    if hint == datetime | None:
+        hint = str | None
+        text += " Such as 18:00 or 2h."
+    lowest, highest = option.bounds
+    declare = typer.Option if name == "reason" else rare_option
+    return Annotated[
+        hint, declare(*names, min=lowest, max=highest, metavar=option.metavar, help=text)
+    ]
+
+
+Reason = flag("reason")
+# The other options have flags of another shape, or none.
+_DERIVED = [name for name, (_, option) in OPTIONS.items() if option.metavar]
+_DerivedFlags: Any = make_dataclass(
+    "_DerivedFlags",
+    [(name, flag(name), field(default=OPTIONS[name][1].default)) for name in _DERIVED],
+    frozen=True,
+    kw_only=True,
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Flags:
+class Flags(_DerivedFlags):  # type: ignore[misc]
     """The options of every submission, including an undo."""
 
     yes: Yes = False
-    reason: Reason = None
     follow: Follow = False
-    priority: Annotated[
-        int, rare_option(min=1, max=4, metavar="N", help="The operation's own priority.")
-    ] = PRIORITY_DEFAULT
-    max_rows_per_second: Annotated[
-        int | None,
-        rare_option(
-            min=1, max=ROWS_PER_SECOND_MAX, metavar="N", help="Maximum number of jobs per second."
-        ),
-    ] = None
-    not_before: Annotated[
-        str | None, rare_option(metavar="TIME", help="The earliest start, such as 18:00 or 2h.")
-    ] = None
-    max_jobs: Annotated[
-        int | None, rare_option(min=1, metavar="N", help="Maximum number of jobs.")
-    ] = None
     plan: Annotated[
         str | None,
         rare_option(
@@ -59,13 +66,10 @@ class Flags:
 
     def options(self) -> SubmitOptions:
         """Return the options of the submission. Raises `ValidationError`."""
-        return {
-            "reason": check_reason(self.reason),
-            "priority": self.priority,
-            "max_rows_per_second": self.max_rows_per_second,
-            "not_before": start_time(self.not_before, "--not-before"),
-            "max_jobs": self.max_jobs,
-        }
+        options = {name: getattr(self, name) for name in _DERIVED}
+        options["reason"] = check_reason(self.reason)
+        options["not_before"] = start_time(self.not_before, "--not-before")
+        return cast("SubmitOptions", options)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,12 +78,7 @@ class SubmitFlags(Flags):
 
     all_: All = False
     hold_jobs: Annotated[
-        bool | None,
-        rare_option(
-            "--hold-jobs/--no-hold-jobs",
-            help="Keep the jobs from starting until they are changed. This is the default for "
-            "changes without which a job must not start, except with --max-jobs.",
-        ),
+        bool | None, rare_option("--hold-jobs/--no-hold-jobs", help=OPTIONS["hold_jobs"][1].help)
     ] = None
     trial: Annotated[
         int | None,

@@ -4,7 +4,7 @@ A submission shows the preview and asks for confirmation, unless `--yes` is give
 plan token of that preview, so jobs that arrive later are left out.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Annotated, Any, Final, cast
 
@@ -21,19 +21,16 @@ from awa.batch.cli.render import missing_lines, watch
 from awa.batch.cli.turn_choice import TurnChoice
 from awa.batch.kinds.base import KINDS
 from awa.batch.preview import preview as previews
-from awa.batch.preview.counting import estimate
 from awa.batch.preview.outline import leaving_out, with_fixed_search
 from awa.batch.request import approval, wording
 from awa.batch.request.plan import Count, ParsedOperation
 from awa.batch.request.records import held_jobs
 from awa.batch.request.records.short_ids import short
-from awa.batch.request.trial import new_trial
 from awa.batch.rows import Consequence, Operation, Preview
 from awa.batch.submit import delays
 from awa.batch.submit import submit as submissions
 from awa.batch.submit.drift import PlanDrifted
-from awa.batch.submit.submission import empty_filter
-from awa.core.checks import PRIORITY_DEFAULT
+from awa.batch.submit.submission import refuse_empty_filter
 from awa.core.command import Command
 from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import AwaError, NotConfirmed, TooSlow, ValidationError
@@ -49,6 +46,7 @@ from awa.toolkit.cli.values import checked_object
 _EXAMPLE: Final = next(iter(KINDS.values()))
 # With --yes, nobody is there to repeat the command if older jobs begin to match.
 PREVIEWS_MAX: Final = 3
+_PREVIEWED: Final[Sequence[str]] = ("max_jobs", "max_rows_per_second", "priority")
 _IN_DOUBT: Final = "Interrupted. It may have been submitted; check with: awa bulk list"
 
 OpKind = Annotated[
@@ -99,15 +97,12 @@ async def show_operation(
 ) -> None:
     """Show the preview of an operation, and the command that submits it."""
     session.if_interrupted = "Interrupted. Nothing was changed."
-    max_jobs = context.params.get("max_jobs")
-    priority = context.params.get("priority", PRIORITY_DEFAULT)
-    count = bound(session, previews.preview, *arguments(operation))
-    summary = await count(max_jobs=max_jobs, priority=priority)
+    limits = {name: context.params[name] for name in _PREVIEWED if name in context.params}
+    summary = await preview_of(session, operation.with_options(limits))
     save_unmatched(context, session.out, summary)
-    summary = estimate.within_limits(summary, context.params)
     command = submit_command(context, operation, summary["spec"])
     with_list_details = cast("Preview", {**summary, **list_read(context)})
-    show_preview(session.out, with_list_details, command, max_jobs)
+    show_preview(session.out, with_list_details, command, limits.get("max_jobs"))
 
 
 def submit_command(
@@ -158,9 +153,7 @@ def check_submission(
     context: typer.Context, operation: ParsedOperation, flags: SubmitFlags
 ) -> None:
     """Raise an error for a submission that can be refused before anything is counted."""
-    if operation.filter.is_empty() and not flags.all_:
-        raise empty_filter(operation.filter)
-    new_trial(operation.spec.name, flags.options()["trial"])
+    refuse_empty_filter(operation.with_options(flags.options() | {"allow_all": flags.all_}))
     if not flags.yes:
         preview_command: Command | str = "--preview"
         if "only_preview" not in context.params:
@@ -180,31 +173,41 @@ async def submit_one(
     planned = None
     if flags.plan is not None:  # reject an invalid token before counting and asking
         operation, planned = await _planned(session, operation, flags.plan, flags.reason)
-    op_kind, job_filter, spec = arguments(operation)
+    limits = session.client.settings.plan_limits
+    options = {**flags.options(), "allow_all": flags.all_, "plan_limits": limits}
+    request = operation.with_options(options)
+
+    def without(declined: Sequence[Consequence]) -> ParsedOperation:
+        return request.with_filter(leaving_out(request.filter, declined)) if declined else request
 
     async def preview(*declined: Consequence) -> Preview:
-        count = bound(
-            session,
-            previews.preview,
-            op_kind,
-            max_jobs=flags.max_jobs,
-            priority=flags.priority,
-            with_rivals=True,
-        )
-        summary = await count(leaving_out(job_filter, declined), spec)
+        summary = await preview_of(session, without(declined), with_rivals=True)
         if after is None and not declined:
             save_unmatched(context, session.out, summary)
-        return estimate.within_limits(summary, flags.options())
+        return summary
 
     if context.params.get("unmatched") and flags.yes and flags.plan and session.out.as_json:
         await preview()  # only to write the file of --unmatched
-    send = bound(session, submissions.submit, op_kind, allow_all=flags.all_, **flags.options())
 
-    async def submit(*declined: Consequence, **options: Any) -> Operation:
-        row = await send(leaving_out(job_filter, declined), spec, **options)
+    async def submit(*declined: Consequence, **answers: Any) -> Operation:
+        confirmed = without(declined).with_options(answers)
+        async with activity(session.out, "Counting jobs"):
+            # People have seen the warnings in the preview.
+            row = await session.call(
+                submissions.submit_request, confirmed, with_advice=session.out.as_json
+            )
         return cast("Operation", {**row, **list_read(context)})
 
     return await _submit_confirmed(session, preview, submit, flags, planned=planned, after=after)
+
+
+async def preview_of(
+    session: Session, request: ParsedOperation, *, with_rivals: bool = False
+) -> Preview:
+    """Return the preview of a request in the session's databases."""
+    request = request.with_options({"plan_limits": session.client.settings.plan_limits})
+    async with activity(session.out, "Counting jobs"):
+        return await session.call(previews.preview_request, request, with_rivals=with_rivals)
 
 
 async def _planned(
@@ -215,10 +218,11 @@ async def _planned(
         plan, now = await session.call(service.unsealed, token, operation.subject)
     except ValidationError:
         # --reason also fills the spec, but may have been added after the preview.
-        op_kind, selected, spec = arguments(operation)
+        spec = operation.spec.to_json()
         if reason is None or spec.pop("reason", None) != reason:
             raise
-        return await _planned(session, ParsedOperation.parse(op_kind, selected, spec), token, None)
+        without_reason = ParsedOperation.parse(operation.spec.name, operation.filter, spec)
+        return await _planned(session, without_reason, token, None)
     plan.check_fresh(now)
     return operation, plan.count
 
@@ -394,10 +398,6 @@ def show_preview(
     elif summary["total_matched"] and (until := summary["plan_expires_at"]):
         out.say(f"To submit exactly this (valid until {short_time(until)}):")
         out.suggest("", command.plus("--plan", summary["plan_token"]))
-
-
-def arguments(operation: ParsedOperation) -> tuple[str, JobFilter, dict[str, Any]]:
-    return operation.spec.name, operation.filter, operation.spec.to_json()
 
 
 def _parse(

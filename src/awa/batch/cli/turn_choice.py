@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass
 
+from awa.batch.request.options import Options
 from awa.batch.rows import Preview
-from awa.batch.submit.submission import Options
 from awa.batch.submit.turns import Rivals
 from awa.toolkit.cli.output import Output, choose
 

@@ -4,7 +4,7 @@ from typing import Final
 
 import pydantic
 
-from awa.batch.submit.submission import Options
+from awa.batch.request.options import Options
 from awa.batch.submit.turns import Rivals
 from awa.core.errors import invalid_field
 from awa.toolkit.http.forms import Form

@@ -17,6 +17,7 @@ from awa.batch.pages.check import Refusal, form_context, submit_checked
 from awa.batch.pages.next_steps import after_undo
 from awa.batch.preview.outline import with_fixed_search
 from awa.batch.request import holds, wording
+from awa.batch.request.options import inherited
 from awa.batch.request.plan import PlanSubject
 from awa.batch.request.records import chains
 from awa.batch.request.records.parts import as_known
@@ -120,7 +121,7 @@ async def _continuation_page(
     request: Request, operation_id: str, form: Form | None = None, **posted: Any
 ) -> Response:
     async with target_of(request) as target:
-        kept_options = Continuation(await service.get(target, operation_id)).kept
+        kept_options = inherited(await service.get(target, operation_id))
     context: dict[str, Any] = {
         "hidden": {},
         "commands": pages.continuation_commands(request, operation_id),

@@ -4,9 +4,9 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
 from awa.batch.preview.counting.list_reports import has_unchecked_near_matches
+from awa.batch.request.plan import ParsedOperation
 from awa.batch.request.records.read import submitted_with
 from awa.batch.rows import Preview
-from awa.core.checks import check_idempotency_key
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.fleet.gather import gather
@@ -18,15 +18,17 @@ from awa.toolkit.fleet import Target
 
 
 async def preview_and_check_list(
-    target: Target, filter: Any, preview: Callable[[Any], Awaitable[Preview]]
+    target: Target,
+    request: ParsedOperation,
+    preview: Callable[[ParsedOperation], Awaitable[Preview]],
 ) -> Preview:
-    """Return the `preview` of a filter. Raises ValidationError for near matches and typos."""
-    if not _has_terms_to_resolve(filter):
-        return await preview(filter)
-    job_filter = JobFilter.parse(filter)
+    """Return the `preview` of a request. Raises ValidationError for near matches and typos."""
+    job_filter = request.filter
+    if not _has_terms_to_resolve(job_filter):
+        return await preview(request)
     settled = await near_matches.settle(target, job_filter)
     await misspelt.refuse(target, settled.filter)
-    result = await preview(settled.filter)
+    result = await preview(request.with_filter(settled.filter))
     if job_filter.args_in is not None and job_filter.near_matches is None:
         report = result["unmatched"]
         if has_unchecked_near_matches(report):
@@ -45,7 +47,6 @@ async def filter_to_submit(
     key = options.get("idempotency_key")
     is_checked = options.get("plan_token") is not None
     if key is not None and not is_checked:  # the first request may have changed the values
-        key = check_idempotency_key(key)
         earlier = await gather(target, lambda _, conn: submitted_with(conn, key))
         is_checked = any(earlier.results.values())
     check = near_matches.settle if is_checked else near_matches.for_change

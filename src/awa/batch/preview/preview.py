@@ -18,17 +18,18 @@ from awa.batch.preview.advice import general, list_words, whole
 from awa.batch.preview.advice.advise import advise_on_search
 from awa.batch.preview.advice.approvals import with_approval
 from awa.batch.preview.advice.part import Part
-from awa.batch.preview.counting import limit
+from awa.batch.preview.counting import estimate, limit
 from awa.batch.preview.counting.searching import count_selection, select
 from awa.batch.preview.counting.totals import added_up
 from awa.batch.request import missing_step
-from awa.batch.request.plan import ParsedOperation
+from awa.batch.request.options import Options
+from awa.batch.request.plan import ParsedOperation, parse_request
 from awa.batch.request.records.parts import refuse_old_ids
 from awa.batch.request.time_limits import PREVIEW_MAX_MS
 from awa.batch.rows import Preview
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.db.run import Connection
-from awa.core.fleet.gather import Gathered, as_databases, borrowed, gather, is_fleet, named_errors
+from awa.core.fleet.gather import Gathered, as_databases, borrowed, gather, is_fleet
 from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.settings import PlanLimits
@@ -50,9 +51,21 @@ async def preview(
     filter: Any,
     spec: Any,
     *,
-    max_jobs: int | None = None,
+    max_ms: int = PREVIEW_MAX_MS,
     with_rivals: bool = False,
-    **options: Unpack[PreviewOptions],
+    **options: Unpack[Options],
+) -> Preview:
+    """Parse a request and preview it. Raises `ValidationError` with the invalid fields."""
+    request = parse_request(target, op_kind, filter, spec, options)
+    return await preview_request(target, request, max_ms=max_ms, with_rivals=with_rivals)
+
+
+async def preview_request(
+    target: Target,
+    request: ParsedOperation,
+    *,
+    max_ms: int = PREVIEW_MAX_MS,
+    with_rivals: bool = False,
 ) -> Preview:
     """Count and sample the jobs that the operation would change now.
 
@@ -64,25 +77,24 @@ async def preview(
     `with_rivals` adds the key `rivals` for `submit/turns.py`. It isn't public, so only the
     terminal and the console ask for it.
     """
-    preview_filter = partial(
+    options = request.options
+    preview_settled = partial(
         preview_jobs,
         target,
-        op_kind,
-        spec=spec,
-        max_jobs=max_jobs,
+        max_jobs=options["max_jobs"],
+        priority=options["priority"],
+        plan_limits=options.get("plan_limits"),
+        max_ms=max_ms,
         with_policy=True,
         with_rivals=with_rivals,
-        **options,
     )
-    summary = await lists.preview_and_check_list(target, filter, preview_filter)
-    return summary | {"warnings": worst_first(summary["warnings"])}
+    summary = await lists.preview_and_check_list(target, request, preview_settled)
+    return estimate.within_limits(summary, options) | {"warnings": worst_first(summary["warnings"])}
 
 
 async def preview_jobs(
     target: Target,
-    op_kind: str,
-    filter: Any,
-    spec: Any,
+    operation: ParsedOperation,
     *,
     is_subset: bool = False,
     max_jobs: int | None = None,
@@ -92,14 +104,12 @@ async def preview_jobs(
     rule: Kind | None = None,
     **options: Unpack[PreviewOptions],
 ) -> Preview:
-    """As `preview`, by default without the approval policy.
+    """As `preview_request`, by default without the approval policy.
 
     A subset leaves out databases on purpose. With `rule`, the consequences are computed for a rule
     with this spec. If the reader may only see the `masked_filter`, no warning is about the values
     of the filter.
     """
-    with named_errors(next(iter(as_databases(target)))):  # as the errors of a submission
-        operation = ParsedOperation.parse(op_kind, filter, spec)
     warnings = []
     async with borrowed(target) as databases:
         refuse_old_ids(databases, operation.filter)

@@ -4,7 +4,7 @@ If another workflow of their kinds has the step, it is optional. Otherwise its n
 """
 
 from collections.abc import Collection
-from typing import Any, Final
+from typing import Final
 
 from psycopg import sql
 
@@ -23,13 +23,6 @@ LISTED_MAX_STEPS: Final = 50
 SEARCH_MAX_MS: Final = 20_000
 OTHER_WORKFLOWS_MAX_MS: Final = 2_000
 _LIMITS: Final = {"max_jobs": EXAMINED_MAX_WORKFLOWS, "max_names": LISTED_MAX_STEPS + 1}
-
-
-async def check_request(target: Target, op_kind: str, filter: Any, spec: Any) -> list[str]:
-    """As `check`, for a request that hasn't been parsed."""
-    if op_kind != Rerun.name:
-        return []
-    return await check(target, ParsedOperation.parse(op_kind, filter, spec))
 
 
 async def check(target: Target, operation: ParsedOperation) -> list[str]:

@@ -23,15 +23,19 @@ from awa.batch.kinds.base import Kind
 from awa.batch.kinds.effects import Effect
 from awa.batch.kinds.undo import Undo
 from awa.batch.operation import BatchOperation
+from awa.batch.request import options as operation_options
+from awa.batch.request.options import Options
+from awa.batch.request.trial import new_trial
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import Conflict, DatabaseError, FieldProblem, ValidationError, invalid_field
-from awa.core.fleet.gather import Databases, as_only, is_fleet
+from awa.core.fleet.gather import Databases, as_databases, as_only, is_fleet, named_errors
 from awa.core.query.filter import JobFilter
 from awa.core.query.paths import PATH_FIELDS
 from awa.core.query.redaction.marks import refuse_marks
 from awa.core.settings import PlanLimits
 from awa.core.states import WAITING_STATES, JobState
+from awa.toolkit.fleet import Target
 
 PREFIX: Final = "awa1"
 TOKEN_MAX_CHARS: Final = 16_000
@@ -94,12 +98,16 @@ class PlanSubject:
 
 @dataclass(frozen=True, slots=True)
 class ParsedOperation:
-    """The spec of an operation, which knows its kind, and the filter of its jobs."""
+    """A checked request: the spec, which knows its kind, the filter of its jobs, and its options.
+
+    An interface parses it once. The preview, the submission and a fleet's databases share it.
+    """
 
     spec: Kind
     filter: JobFilter
     stored_filter: JobFilter | None = None
     """The filter that a continuation keeps, if `filter` is wider."""
+    options: Options = field(default_factory=lambda: operation_options.DEFAULTS)
 
     @classmethod
     def parse(cls, op_kind: object, filter: Any, spec: object) -> Self:
@@ -108,10 +116,20 @@ class ParsedOperation:
         job_filter = JobFilter.parse(filter)
         if kind.erases_records and job_filter.compares_args:  # it must not leave any job unread
             job_filter = job_filter.model_copy(update={"large_args": "include"})
-        checked = kind.parse(spec).for_filter(job_filter)
-        refuse_copied(filter=job_filter.to_json(), spec=checked.to_json())
-        kind.check_filter(job_filter, checked.states)
-        return cls(checked, job_filter)
+        return cls(kind.parse(spec), job_filter).with_filter(job_filter)
+
+    def with_filter(self, job_filter: JobFilter) -> Self:
+        """Return the same request for the jobs of this filter. Raises `ValidationError`."""
+        spec = self.spec.for_filter(job_filter)
+        refuse_copied(filter=job_filter.to_json(), spec=spec.to_json())
+        spec.check_filter(job_filter, spec.states)
+        return replace(self, spec=spec, filter=job_filter)
+
+    def with_options(self, options: Mapping[str, Any]) -> Self:
+        """Return the request with these options instead of its own. Raises `ValidationError`."""
+        checked = operation_options.checked(options, self.options)
+        new_trial(self.spec.name, checked["trial"])
+        return replace(self, options=checked)
 
     @classmethod
     def of(cls, operation: BatchOperation) -> Self:
@@ -151,6 +169,14 @@ class ParsedOperation:
     def subject(self) -> PlanSubject:
         """Return what a plan token of this operation is bound to."""
         return PlanSubject(self.spec.name, self.stored_filter or self.filter, self.spec.to_json())
+
+
+def parse_request(
+    target: Target, op_kind: object, filter: Any, spec: object, options: Mapping[str, Any]
+) -> ParsedOperation:
+    """Check a request. In a fleet, its `ValidationError` names the first database."""
+    with named_errors(next(iter(as_databases(target)))):
+        return ParsedOperation.parse(op_kind, filter, spec).with_options(options)
 
 
 def refuse_copied(**parts: Any) -> None:

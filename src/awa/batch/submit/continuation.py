@@ -16,14 +16,15 @@ from awa.batch.preview.advice.approvals import with_approval
 from awa.batch.preview.advice.part import Part
 from awa.batch.preview.counting import estimate
 from awa.batch.preview.preview import preview_part, whole_preview
-from awa.batch.request import approval, holds, wording
+from awa.batch.request import approval, wording
 from awa.batch.request.candidates import candidates
+from awa.batch.request.options import Options, checked, inherited
 from awa.batch.request.plan import ParsedOperation, PlanSubject
 from awa.batch.request.records import arrivals, chains, parts, read, remaining
 from awa.batch.request.records.short_ids import resolve
 from awa.batch.request.records.undo_advice import UndoScope
 from awa.batch.rows import Operation, Preview
-from awa.batch.submit.submission import Options, Submission, submit_params
+from awa.batch.submit.submission import Submission
 from awa.batch.submit.submit import submit_to
 from awa.batch.submit.undo import located
 from awa.core.db import run
@@ -60,17 +61,6 @@ class Continuation:
     def first_id(self) -> UUID:
         """The ID of the first operation in the chain."""
         return self.operation["first_operation"] or self.operation["id"]
-
-    @property
-    def kept(self) -> Options:
-        """The options that the continuation keeps."""
-        trial = self.operation["trial"]
-        names = ("reason", "priority", "max_rows_per_second")
-        options = {name: value for name, value in self.operation.items() if name in names}
-        options["hold_jobs"] = holds.chosen_for(self.operation)
-        if trial:
-            options["trial"] = {"jobs": max(trial["jobs"], 1), "min_success": trial["min_success"]}
-        return cast("Options", options)
 
     async def subject(self, target: Target) -> PlanSubject:
         """Return what a plan token is bound to."""
@@ -122,11 +112,10 @@ class Continuation:
         # A repeated request returns the existing continuation instead of conflicting with it.
         repeated = key is not None and await read.submitted_with(conn, key)
         parsed, ids = await self._remaining(conn, check=not repeated)
-        params = submit_params(parsed.subject, options)
-        params["continues"] = self.operation["id"]
-        params["first_operation"] = self.first_id
+        request = replace(parsed, options=options)
         jobs = candidates(parsed.spec, parsed.filter).only(ids)
-        return Submission(parsed.subject, jobs, options, params, await self._approval_reason(conn))
+        chain = {"continues": self.operation["id"], "first_operation": self.first_id}
+        return Submission(request, jobs, chain, await self._approval_reason(conn))
 
     async def _first(self, conn: Connection) -> dict[str, Any]:
         """Return this database's part of the first operation."""
@@ -164,7 +153,7 @@ async def preview_continuation(
 ) -> Preview:
     """Count and sample the jobs that a continuation with these options would change now."""
     continuation = await Continuation.of(target, id_or_prefix)
-    options = continuation.kept | (options or {})
+    options = inherited(continuation.operation) | (options or {})
     if priority := options.get("priority"):
         limits["priority"] = priority
     preview = await continuation.preview(target, max_jobs=options.get("max_jobs"), **limits)
@@ -184,7 +173,7 @@ async def submit_continuation(
     Raises `NotFound`, `Conflict` if the change hasn't ended, and the errors of `submit`.
     """
     continuation = await Continuation.of(target, id_or_prefix)
-    options = continuation.kept | options
+    options = checked(inherited(continuation.operation) | options)
     prepare = partial(continuation.submission, options=options)
     # A caller with a plan token has seen them in the preview.
     warnings = [] if options.get("plan_token") else await continuation.warnings(target)

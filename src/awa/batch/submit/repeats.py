@@ -6,16 +6,17 @@ the same key, and its unique index lets only one of them create an operation.
 """
 
 from collections.abc import Mapping
-from typing import Any, Final, NamedTuple, cast
+from typing import Any, Final, NamedTuple
 
 from psycopg.types.json import Jsonb
 
 from awa.batch.kinds import KINDS
 from awa.batch.operation import CHANGEABLE_OPERATION_STATES, OperationState
+from awa.batch.request.options import checked
 from awa.batch.request.plan import ParsedOperation, PlanSubject, digest, digest_of_filter
 from awa.batch.request.records import parts
 from awa.batch.rows import Operation
-from awa.batch.submit.submission import Options, submit_params
+from awa.batch.submit.submission import submit_params
 from awa.core.db import run
 from awa.core.errors import Conflict
 from awa.core.fleet.gather import Databases, gather
@@ -93,7 +94,7 @@ def _digest_of_request(preview: Mapping[str, Any], options: Mapping[str, Any]) -
     given = {name: value for name, value in options.items() if value is not None}
     params: dict[str, Any] = {
         name: value.obj if isinstance(value, Jsonb) else str(value)
-        for name, value in submit_params(subject, cast("Options", given)).items()
+        for name, value in submit_params(subject, checked(given)).items()
         if value is not None
     }
     params["filter"] = digest_of_filter(subject.filter)

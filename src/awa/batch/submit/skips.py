@@ -9,12 +9,11 @@ from uuid import UUID
 
 from psycopg import sql
 
-from awa.batch import kinds
 from awa.batch.kinds.base import UNDO
 from awa.batch.request import consequence_counts as cases
 from awa.batch.request.candidates import Candidates, count_of, values_after
 from awa.batch.request.consequences.change import Applied, Change
-from awa.batch.request.plan import Count, PlanSubject
+from awa.batch.request.plan import Count, ParsedOperation
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import TooSlow
@@ -29,7 +28,7 @@ _MAY_PASS: Final = frozenset({"unique_conflict", "not_waiting"})
 async def store(
     conn: Connection,
     operation_id: UUID,
-    subject: PlanSubject,
+    request: ParsedOperation,
     jobs: Candidates,
     *,
     planned: Count,
@@ -41,8 +40,7 @@ async def store(
     has_unrestorable = not _MAY_PASS.isdisjoint(by.get("why", ()))
     if not (planned.skipped or has_unrestorable):
         return 0
-    spec = kinds.parse(subject.op_kind, subject.spec)
-    change = Change(spec, None if spec.name == UNDO else subject.filter)
+    change = Change(request.spec, None if request.spec.name == UNDO else request.subject.filter)
     try:
         async with jobs.reading(conn, max_ms, "each chunk decides which of them it skips"):
             if has_unrestorable:

@@ -9,21 +9,18 @@ A request for an approval stores its jobs, too. However long the operation then 
 leaves out every other job, and counts it in `arrived_later`.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager
-from dataclasses import asdict, dataclass, replace
-from datetime import datetime
-from functools import partial
-from typing import Any, TypedDict
+from dataclasses import asdict, dataclass, field, replace
+from functools import cached_property, partial
+from typing import Any
 from uuid import UUID
 
 from psycopg import sql
 from psycopg.types.json import Jsonb
 
-from awa.batch import kinds
 from awa.batch.kinds.base import UNDO
 from awa.batch.kinds.cancel import Cancel
-from awa.batch.operation import SubmitOptions
 from awa.batch.request import (
     approval,
     compared_keys,
@@ -35,92 +32,48 @@ from awa.batch.request import (
 )
 from awa.batch.request.candidates import Candidates, candidates, count_of
 from awa.batch.request.descendants import count_descendants
+from awa.batch.request.options import OPTIONS, Options
 from awa.batch.request.plan import Bound, Count, ParsedOperation, Plan, PlanSubject
 from awa.batch.request.records import read
 from awa.batch.request.time_limits import PREVIEW_MAX_MS
 from awa.batch.request.trial import new_trial
 from awa.batch.submit import holding, skips
 from awa.batch.submit.drift import PlanDrifted, drift_between
-from awa.core.checks import (
-    JOB_ID_MAX,
-    PRIORITY_DEFAULT,
-    check_actor,
-    check_idempotency_key,
-    check_priority,
-    check_reason,
-    check_rows_per_second,
-    check_whole_number,
-)
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.errors import Conflict, invalid_field, invalid_fields
-from awa.core.options import check_run_at
-from awa.core.pydantic_errors import unknown_field
-from awa.core.query.filter import JobFilter
+from awa.core.errors import Conflict, invalid_field
 from awa.core.settings import PlanLimits
 
 
-class Options(SubmitOptions, total=False):
-    """The options of a submission, with those that the interface sets."""
-
-    actor: str | None  # the authenticated caller; None records the database's session_user
-    allow_all: bool  # confirms an empty filter
-    plan_limits: PlanLimits | None
-    plan_max_ms: int
-    overtakes: Sequence[UUID]  # the operations that an operator has chosen to go ahead of
-    follows: Sequence[UUID]  # and to wait for
-
-
-class SubmitParams(TypedDict):
-    """The checked parameters of the statements that record an operation."""
-
-    op_kind: str
-    filter: Jsonb
-    spec: Jsonb
-    actor: str | None
-    reason: str | None
-    priority: int
-    max_rows_per_second: int | None
-    not_before: datetime | None
-    max_jobs: int | None
-    hold_jobs: bool | None  # None: the kind decides
-    overtakes: list[UUID]
-    trial: Jsonb | None
-    idempotency_key: str | None
-    undo_of: UUID | None
-    continues: UUID | None
-    first_operation: UUID | None  # of a continuation's chain
-    # The parts in a fleet share these two values. With None, the database chooses them.
-    new_id: UUID | None
-    submitted_at: datetime | None
-
-
-async def submission_of(
-    conn: Connection, op_kind: str, filter: Any, spec: Any, options: Options
-) -> Submission:
-    """Check a request. Raises `ValidationError`."""
-    operation = ParsedOperation.parse(op_kind, filter, spec)
-    if operation.filter.is_empty() and not options.get("allow_all"):
-        raise empty_filter(operation.filter)
-    params = submit_params(operation.subject, options)
-    for predicate in operation.filter.predicates:
+async def submission_of(conn: Connection, request: ParsedOperation) -> Submission:
+    """Make the checks of a request that need the database. Raises `ValidationError`."""
+    for predicate in request.filter.predicates:
         await run.value(conn, "awa.json_predicate", {"text": predicate})
-    await queue_limits.check(conn, operation.spec, operation.filter)
-    await compared_keys.check(conn, operation.spec, operation.filter)
-    jobs = candidates(operation.spec, operation.filter)
-    return Submission(operation.subject, jobs, options, params)
+    await queue_limits.check(conn, request.spec, request.filter)
+    await compared_keys.check(conn, request.spec, request.filter)
+    return Submission(request, candidates(request.spec, request.filter))
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Submission:
-    """A checked request, with what is needed to compare it with a plan."""
+    """A request in one database, with the jobs that it selects there."""
 
-    subject: PlanSubject
+    request: ParsedOperation
     candidates: Candidates
-    options: Options
-    params: SubmitParams
+    columns: Mapping[str, Any] = field(default_factory=dict)
+    """The `params` that make it an undo, a continuation, or a part of a fleet's operation."""
     why: str | None = None
     """The reason for an approval that a continuation has inherited."""
+
+    @cached_property
+    def subject(self) -> PlanSubject:
+        """The kind, the filter and the spec as they are stored."""
+        return self.request.subject
+
+    @cached_property
+    def params(self) -> Mapping[str, Any]:
+        """The parameters of the statements that record the operation."""
+        return {**submit_params(self.subject, self.request.options), **self.columns}
 
     async def count(self, conn: Connection, recorded: Recorded | None = None) -> tuple[int, int]:
         """Return the number of jobs, and of the descendants that change with them.
@@ -150,7 +103,7 @@ class Submission:
 
     @property
     def _max_ms(self) -> int:
-        return self.options.get("plan_max_ms", PREVIEW_MAX_MS)
+        return self.request.options.get("plan_max_ms", PREVIEW_MAX_MS)
 
     def _reading(self, conn: Connection) -> AbstractAsyncContextManager[None]:
         return self.candidates.reading(conn, self._max_ms, "nothing was submitted")
@@ -167,17 +120,10 @@ class Submission:
             return
         if (key := params["idempotency_key"]) and await read.submitted_with(conn, key):
             return
-        decided = [*params["overtakes"], *self.options.get("follows", ())]
+        decided = [*params["overtakes"], *self.request.options.get("follows", ())]
         await rivals.refuse(
-            conn, self._parsed, self.candidates, params["priority"], decided=decided
+            conn, self.request, self.candidates, params["priority"], decided=decided
         )
-
-    @property
-    def _parsed(self) -> ParsedOperation:
-        """The kind and the filter of an operation other than an undo."""
-        subject = self.subject
-        parsed = ParsedOperation(kinds.parse(subject.op_kind, subject.spec), subject.filter)
-        return parsed if self.params["continues"] is None else parsed.continued()
 
     async def record(
         self, conn: Connection, plan_token: str | None, why: str | None = None
@@ -187,18 +133,13 @@ class Submission:
         Under an approval policy, its jobs are counted. With `why`, it needs an approval anyway.
         """
         await self.refuse_rivals(conn)
-        if plan_token is None:
-            return await self._under_policy(conn, self._insert_without_plan, why)
-        insert = partial(self.insert_and_check_plan, plan_token=plan_token)
-        return await self._under_policy(conn, insert, why)
+        return await self._under_policy(conn, partial(self.insert, plan_token=plan_token), why)
 
     async def record_part(
         self, conn: Connection, plan_token: str | None, why: str | None
     ) -> UUID | None:
         """As `record`, for a fleet whose databases have all checked their plans a moment ago."""
-        if plan_token is None:
-            return await self._under_policy(conn, self._insert_without_plan, why)
-        insert = partial(self._insert_with_checked_plan, plan_token=plan_token)
+        insert = partial(self.insert, plan_token=plan_token, is_checked=True)
         return await self._under_policy(conn, insert, why)
 
     async def _under_policy(
@@ -249,25 +190,22 @@ class Submission:
             jobs = await self.candidates.narrowed(conn)
             return replace(recorded, counts=await self._confirm(conn, recorded, jobs))
 
-    async def insert_and_check_plan(self, conn: Connection, plan_token: str) -> Recorded | None:
+    async def insert(
+        self, conn: Connection, plan_token: str | None, *, is_checked: bool = False
+    ) -> Recorded | None:
         """Insert the operation with the jobs of its plan, unless that has expired or drifted."""
+        if plan_token is None:
+            return await self._insert_without_plan(conn)
         planned, now = await plan.unsealed(conn, plan_token, self.subject)
         async with self._reading(conn):
             # A repeated request returns the first operation, however much has changed since.
             if (recorded := await self._insert_row(conn)) is None:
                 return None
-            planned.check_fresh(now)
+            if not is_checked:
+                planned.check_fresh(now)
             counts, count = await self._bind(conn, recorded, planned)
-            self._check_drift(planned, counts, count)
-        return replace(recorded, counts=counts)
-
-    async def _insert_with_checked_plan(self, conn: Connection, plan_token: str) -> Recorded | None:
-        """Insert the operation with the jobs of its plan."""
-        planned, _ = await plan.unsealed(conn, plan_token, self.subject)
-        async with self._reading(conn):
-            if (recorded := await self._insert_row(conn)) is None:
-                return None
-            counts, _ = await self._bind(conn, recorded, planned)
+            if not is_checked:
+                self._check_drift(planned, counts, count)
         return replace(recorded, counts=counts)
 
     async def _insert_row(self, conn: Connection) -> Recorded | None:
@@ -279,7 +217,7 @@ class Submission:
         """Raise PlanDrifted if the stored jobs differ too much from the preview."""
         if self.subject.spec.get("also_ran"):  # every job of the undone operation is meant
             return
-        limits = self.options.get("plan_limits") or PlanLimits()
+        limits = self.request.options.get("plan_limits") or PlanLimits()
         tolerance = limits.tolerance(planned.count.jobs)
         drift = drift_between(planned.count, count, tolerance)
         if drift and drift_between(planned.count, _not_run(counts, count), tolerance):
@@ -289,7 +227,6 @@ class Submission:
         self, conn: Connection, recorded: Recorded, planned: Plan
     ) -> tuple[list[Row], Count]:
         """Store which jobs of its plan an operation may change, and return their counts."""
-        subject = self.subject
         jobs = await self.candidates.narrowed(conn)
         previewed_at = planned.bound.counted_at or planned.made_at
         preview = {
@@ -303,7 +240,7 @@ class Submission:
         skipped = await skips.store(
             conn,
             recorded.id,
-            subject,
+            self.request,
             jobs,
             planned=planned.count,
             counts=counts,
@@ -317,7 +254,7 @@ class Submission:
         subject = self.subject
         claimed = None
         if recorded.holds_jobs and subject.op_kind != UNDO:
-            claimed = prefetched.candidates(self._parsed, jobs)
+            claimed = prefetched.candidates(self.request, jobs)
         return await _confirm_jobs(conn, recorded.id, subject, jobs, bound, claimed=claimed)
 
 
@@ -409,57 +346,33 @@ async def apply_policy(
     return True
 
 
-def submit_params(
-    subject: PlanSubject, options: Options, undo_of: UUID | None = None
-) -> SubmitParams:
-    """Check the options and return the parameters of the statements that record an operation."""
-    # An ignored `max_job` would change every matching job.
-    if unknown := sorted(options.keys() - Options.__annotations__.keys()):
-        option_names = SubmitOptions.__annotations__
-        raise invalid_fields("options", [unknown_field(name, option_names) for name in unknown])
-    rate = options.get("max_rows_per_second")
-    max_jobs = options.get("max_jobs")
-    key = options.get("idempotency_key")
-    not_before = options.get("not_before")
-    if not isinstance(hold := options.get("hold_jobs"), bool | None):
-        raise invalid_field("hold_jobs", f"expected true or false, got {hold!r}")
-    trial = new_trial(subject.op_kind, options.get("trial"))
-    actor = options.get("actor")
+def submit_params(subject: PlanSubject, options: Options) -> dict[str, Any]:
+    """Return the parameters of the statements that record an operation with checked options."""
+    trial = new_trial(subject.op_kind, options["trial"])
     return {
-        "hold_jobs": hold,
-        "overtakes": list(options.get("overtakes", ())),
-        "trial": None if trial is None else Jsonb(trial),
-        "new_id": None,
-        "submitted_at": None,
+        **{name: value for name, value in options.items() if name in OPTIONS},
         "op_kind": subject.op_kind,
         "filter": Jsonb(subject.filter.to_json()),
         "spec": Jsonb(subject.spec),
-        "undo_of": undo_of,
-        "continues": None,
-        "first_operation": None,
-        "actor": None if actor is None else check_actor(actor),
-        "reason": check_reason(options.get("reason")),
-        "priority": check_priority(options.get("priority", PRIORITY_DEFAULT)),
-        "max_rows_per_second": None if rate is None else check_rows_per_second(rate),
-        "not_before": None if not_before is None else check_run_at(not_before, field="not_before"),
-        "max_jobs": None
-        if max_jobs is None
-        else check_whole_number(max_jobs, "max_jobs", 1, JOB_ID_MAX),
-        "idempotency_key": None if key is None else check_idempotency_key(key),
+        "trial": None if trial is None else Jsonb(trial),
+        "actor": options.get("actor"),
+        "overtakes": list(options.get("overtakes", ())),
+        **dict.fromkeys(("undo_of", "continues", "first_operation", "new_id", "submitted_at")),
     }
 
 
-def empty_filter(job_filter: JobFilter) -> Exception:
-    """Return the error for an operation that would change every job."""
-    problem = "has an empty list of ids" if job_filter.matches_nothing() else "is empty"
-    return invalid_field(
-        "filter",
-        f"{problem}; an operation without a filter changes every job",
-        hint="pass a filter, or confirm with allow_all=True (--all) that you mean every job",
-    )
+def refuse_empty_filter(request: ParsedOperation) -> None:
+    """Raise `ValidationError` for an operation that would change every job by mistake."""
+    if request.filter.is_empty() and not request.options.get("allow_all"):
+        problem = "has an empty list of ids" if request.filter.matches_nothing() else "is empty"
+        raise invalid_field(
+            "filter",
+            f"{problem}; an operation without a filter changes every job",
+            hint="pass a filter, or confirm with allow_all=True (--all) that you mean every job",
+        )
 
 
-async def existing(conn: Connection, params: SubmitParams) -> UUID:
+async def existing(conn: Connection, params: Mapping[str, Any]) -> UUID:
     """Return the operation with this idempotency key. Raises `Conflict` if it isn't the same."""
     row = await run.row(conn, "submit/by_idempotency_key", params)
     key = params["idempotency_key"]

@@ -19,7 +19,8 @@ from awa.batch.preview import lists
 from awa.batch.preview.advice import unpreviewed
 from awa.batch.preview.counting import limit
 from awa.batch.request import approval, indirect_stops, missing_step, wording
-from awa.batch.request.plan import ParsedOperation, tokens_in
+from awa.batch.request.options import Options
+from awa.batch.request.plan import ParsedOperation, parse_request, tokens_in
 from awa.batch.request.records import read
 from awa.batch.request.records.parts import (
     get,
@@ -34,8 +35,7 @@ from awa.batch.request.records.parts import (
 from awa.batch.request.trial import JOBS_DEFAULT
 from awa.batch.rows import Operation
 from awa.batch.submit import delays, repeats
-from awa.batch.submit.submission import Options, Submission, existing, submission_of
-from awa.core.checks import check_idempotency_key
+from awa.batch.submit.submission import Submission, existing, refuse_empty_filter, submission_of
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine.confirm import confirm_rule, unconfirmed_warning
@@ -62,32 +62,47 @@ _KEY_NAMESPACE: Final = UUID("6f1d0c0e-53c1-4b5e-9a57-7d0a3f1b2c46")
 async def submit(
     target: Target, op_kind: str, filter: Any, spec: Any, **options: Unpack[Options]
 ) -> Operation:
+    """Parse a request and submit it. Raises `ValidationError` with the invalid fields."""
+    request = parse_request(target, op_kind, filter, spec, options)
+    return await submit_request(target, request)
+
+
+async def submit_request(
+    target: Target, request: ParsedOperation, *, with_advice: bool = True
+) -> Operation:
     """Submit an operation to the reachable databases, or to its plan's databases, and return it.
 
-    Repeating a request with the same `idempotency_key` returns the existing operation.
+    Repeating a request with the same `idempotency_key` returns the existing operation. A caller
+    that has just shown the preview's warnings, and shows no others, needs no advice.
 
-    Raises `ValidationError` with the invalid fields, and `Conflict` if another request has used the
-    key. With a plan token it also raises `PlanDrifted`, `PlanExpired`, and `TooSlow` if counting
-    the jobs takes longer than `plan_max_ms`.
+    Raises `ValidationError`, and `Conflict` if another request has used the key. With a plan token
+    it also raises `PlanDrifted`, `PlanExpired`, and `TooSlow` if counting the jobs takes longer
+    than `plan_max_ms`.
     """
     databases = as_databases(target)
-    filter, of_request = await lists.filter_to_submit(target, filter, options)
-    if options.get("plan_token") is None:  # otherwise its preview has checked this
-        of_request += await missing_step.check_request(target, op_kind, filter, spec)
-        of_request += await unpreviewed.of_request(target, op_kind, filter, spec)
-    prepare = partial(submission_of, op_kind=op_kind, filter=filter, spec=spec, options=options)
+    options = request.options
+    job_filter, warnings = await lists.filter_to_submit(target, request.filter, options)
+    if job_filter != request.filter:
+        request = request.with_filter(job_filter)
+    refuse_empty_filter(request)
+    if options["plan_token"] is None:  # otherwise its preview has checked this
+        warnings += await missing_step.check(target, request)
+        warnings += await unpreviewed.of_request(target, request)
     if is_fleet(databases):
-        refuse_old_ids(databases, filter)
+        refuse_old_ids(databases, job_filter)
+        prepare = partial(submission_of, request=request)
         row = await FleetSubmission(databases, new_id(options), prepare).submit(databases, options)
-        search = ParsedOperation.parse(op_kind, filter, spec).filter
-        warnings = await remarks.about(databases, search, without=row["unreachable"])
-        return await _reported(databases, row, of_request + _not_counted(warnings, options))
+        if with_advice:
+            of_names = await remarks.about(databases, job_filter, without=row["unreachable"])
+            row = await _reported(databases, row, warnings + _not_counted(of_names, options))
+        return row
     async with sole(databases) as conn:
-        submission = await prepare(conn)
-        warnings = await remarks.about(conn, submission.subject.filter)
-        submitted = await submission.record(conn, options.get("plan_token"))
+        submission = await submission_of(conn, request)
+        of_names = await remarks.about(conn, job_filter) if with_advice else []
+        submitted = await submission.record(conn, options["plan_token"])
         row = await read.get(conn, submitted or await existing(conn, submission.params))
-        row = await _reported(conn, row, of_request + _not_counted(warnings, options))
+        if with_advice:
+            row = await _reported(conn, row, warnings + _not_counted(of_names, options))
         return row if run.in_transaction(conn) else await confirm_hold(conn, row)
 
 
@@ -134,9 +149,7 @@ async def jobs_for_policy(target: Target, operation: ParsedOperation) -> int:
         return 0
 
     async def count(conn: Connection) -> int:
-        kind = operation.spec.name
-        spec = operation.spec.to_json()
-        submission = await submission_of(conn, kind, operation.filter, spec, {"allow_all": True})
+        submission = await submission_of(conn, operation)
         return sum(await submission.count(conn))
 
     return sum((await each(only(as_databases(target), policies), count)).values())
@@ -155,7 +168,7 @@ async def confirm_hold(target: Target, operation: Operation) -> Operation:
 def new_id(options: Options) -> UUID:
     """Return the id that the parts of a new operation share."""
     key = options.get("idempotency_key")
-    return uuid4() if key is None else uuid5(_KEY_NAMESPACE, check_idempotency_key(key))
+    return uuid4() if key is None else uuid5(_KEY_NAMESPACE, key)
 
 
 @dataclass(frozen=True, slots=True)
@@ -306,9 +319,7 @@ class FleetSubmission:
                 if tokens and name not in tokens:
                     return replace(checked, is_planned=False)
                 await submission.refuse_rivals(conn)
-                recorded = None
-                if tokens:
-                    recorded = await submission.insert_and_check_plan(conn, tokens[name])
+                recorded = await submission.insert(conn, tokens[name]) if tokens else None
                 params = submission.params
                 if has_policy or params["max_jobs"] is not None or params["trial"]:
                     jobs, descendants = await submission.count(conn, recorded)
@@ -329,12 +340,11 @@ class FleetSubmission:
         async with conn.transaction():
             if name in parts.shares:
                 submission = await self.prepare(conn)
-                submission.params["new_id"] = self.id
-                submission.params["submitted_at"] = at
-                submission.params["max_jobs"] = parts.shares[name]
+                part: Row = {"new_id": self.id, "submitted_at": at, "max_jobs": parts.shares[name]}
                 if trial := submission.params["trial"]:
                     share = {"jobs": parts.samples.get(name, 0), "shared": True}
-                    submission.params["trial"] = Jsonb(trial.obj | share)
+                    part["trial"] = Jsonb(trial.obj | share)
+                submission = replace(submission, columns={**submission.columns, **part})
                 token = parts.checked[name].plan_token
                 is_new = await submission.record_part(conn, token, parts.why)
                 if not is_new and submission.params["idempotency_key"]:

@@ -9,8 +9,8 @@ from typing import Any, Self, cast
 from uuid import UUID
 
 from awa.batch.preview.advice.overlap_words import Rival
+from awa.batch.request.options import Options
 from awa.batch.rows import Preview
-from awa.batch.submit.submission import Options
 from awa.core.checks import PRIORITY_FIRST
 
 

@@ -37,14 +37,15 @@ from awa.batch.preview.counting.groups import Groups
 from awa.batch.preview.preview import whole_preview
 from awa.batch.request.candidates import Candidates, Counts, matching
 from awa.batch.request.consequences.change import Change
-from awa.batch.request.plan import PlanSubject, refuse_copied
+from awa.batch.request.options import Options, checked
+from awa.batch.request.plan import ParsedOperation, PlanSubject, refuse_copied
 from awa.batch.request.records import chains, parts, read
 from awa.batch.request.records.read import hold, no_such_operation
 from awa.batch.request.records.short_ids import resolve, short
 from awa.batch.request.records.undo_advice import UndoScope
 from awa.batch.request.time_limits import PREVIEW_MAX_MS, rows_if_quick
 from awa.batch.rows import Operation, Preview, UndoSummary
-from awa.batch.submit.submission import Options, Submission, submit_params
+from awa.batch.submit.submission import Submission
 from awa.batch.submit.submit import submit_to
 from awa.core.command import Command
 from awa.core.db import run
@@ -216,6 +217,7 @@ async def undo(
 
     Raises `NotFound`, `Conflict` if the operation can't be undone, and the errors of `submit`.
     """
+    options = checked(options)
     filter, warnings = await lists.filter_to_submit(target, filter, options)
     selection: dict[str, Any] = {"filter": search_of(filter), "also_ran": also_ran}
     async with located(target, id_or_prefix) as (operation_id, databases):
@@ -280,8 +282,8 @@ async def undo_submission(
     # A repeated request returns the existing undo instead of conflicting with it.
     repeated = key is not None and await read.submitted_with(conn, key)
     target = await _target(conn, operation, check=not repeated, **selection)
-    params = submit_params(target.subject, options, undo_of=operation["id"])
-    return Submission(target.subject, await target.candidates(conn), options, params)
+    request = ParsedOperation(Undo.parse(target.subject.spec), target.filter, options=options)
+    return Submission(request, await target.candidates(conn), {"undo_of": operation["id"]})
 
 
 async def preview_undo(

@@ -9,10 +9,9 @@ from uuid import UUID
 
 from awa.batch import kinds
 from awa.batch.client import OperationMethods, omissions
-from awa.batch.operation import SubmitOptions
+from awa.batch.request.options import Options, SubmitOptions
 from awa.batch.rows import BulkPreview, Operation, Preview
 from awa.batch.submit import repeats, submit
-from awa.batch.submit.submission import Options
 from awa.core import lazy
 from awa.core.errors import (
     FieldProblem,
@@ -65,18 +64,9 @@ class BulkBase[OperationResult, PreviewResult]:
         Args:
             preview: The result of a call with `preview=True`. By default, it is valid for an hour.
             allow_all: Confirm that the preview's empty search is meant to select every job.
-            **options: How the operation runs. `submit_batch_operation` explains each option in
-                full. Don't pass a `plan_token`, because the preview has its own.
-
-                - `reason`: Why you make this change, for the timeline.
-                - `idempotency_key`: A text that identifies a repeated call, instead of the preview.
-                - `max_rows_per_second`: The maximum number of jobs to process per second.
-                - `max_jobs`: The maximum number of jobs to select.
-                - `not_before`: The earliest time to start, with a time zone.
-                - `hold_jobs`: Keep the jobs from starting until the operation reaches them. By
-                  default, the kind decides.
-                - `trial`: Try the change on a sample first, such as `{"jobs": 50}`.
-                - `priority`: The priority of the operation itself, from 1 (first) to 4 (last).
+            **options: The options of `submit_batch_operation`. Don't pass a `plan_token`, because
+                the preview has its own. An `idempotency_key` identifies a repeated call, instead of
+                the preview.
 
         Returns:
             The operation. Pass it to `wait`.
@@ -256,9 +246,7 @@ class BulkBase[OperationResult, PreviewResult]:
             also_ran: For a move, also move back the jobs that have run since and are waiting again,
                 for example for a retry.
             preview: Change nothing, and return a preview that you can pass to `submit`.
-            **options: Without `preview`, the options of `submit_batch_operation`: `reason`,
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token` and `priority`.
+            **options: Without `preview`, the options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.

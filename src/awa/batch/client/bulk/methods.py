@@ -5,7 +5,7 @@ from datetime import datetime
 from typing import Any, Literal, Unpack, overload
 
 from awa.batch.client.bulk.base import BulkBase
-from awa.batch.operation import OperationOptions, OptionsWithoutReason, SubmitOptions
+from awa.batch.request.options import OperationOptions, OptionsWithoutReason, SubmitOptions
 from awa.core.query.filter import JobFilter
 
 
@@ -60,9 +60,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
             tags: The tags to add.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
-            **options: Without `preview`, the options of `submit_batch_operation`:
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token`, `reason`, `priority`.
+            **options: Without `preview`, the other options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.
@@ -121,9 +119,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
             running: End running attempts at once, which can't be undone.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
-            **options: Without `preview`, the options of `submit_batch_operation`:
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token`, `priority`.
+            **options: Without `preview`, the other options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.
@@ -189,9 +185,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
             keep: Job to keep. The default is the oldest.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
-            **options: Without `preview`, the options of `submit_batch_operation`:
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token`, `reason`, `priority`.
+            **options: Without `preview`, the other options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.
@@ -239,9 +233,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
             filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter` or a mapping.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
-            **options: Without `preview`, the options of `submit_batch_operation`:
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token`, `reason`, `priority`.
+            **options: Without `preview`, the other options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.
@@ -303,9 +295,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
             rename: New names by old name. Arguments are renamed before the other changes.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
-            **options: Without `preview`, the options of `submit_batch_operation`:
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token`, `reason`, `priority`.
+            **options: Without `preview`, the other options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.
@@ -356,9 +346,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
             filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter` or a mapping.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
-            **options: Without `preview`, the options of `submit_batch_operation`:
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token`, `reason`, `priority`.
+            **options: Without `preview`, the other options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.
@@ -415,9 +403,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
             priority: New priority. Leave it empty to keep each job's priority.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
-            **options: Without `preview`, the options of `submit_batch_operation`:
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token`, `reason`.
+            **options: Without `preview`, the other options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.
@@ -475,9 +461,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
             reason: Reason. Stored with each dead letter. The default is “manual”.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
-            **options: Without `preview`, the options of `submit_batch_operation`:
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token`, `priority`.
+            **options: Without `preview`, the other options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.
@@ -520,9 +504,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
             filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter` or a mapping.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
-            **options: Without `preview`, the options of `submit_batch_operation`:
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token`, `reason`, `priority`.
+            **options: Without `preview`, the other options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.
@@ -574,9 +556,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
             tags: The tags to remove.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
-            **options: Without `preview`, the options of `submit_batch_operation`:
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token`, `reason`, `priority`.
+            **options: Without `preview`, the other options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.
@@ -647,9 +627,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
                 jobs at once.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
-            **options: Without `preview`, the options of `submit_batch_operation`:
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token`, `reason`.
+            **options: Without `preview`, the other options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.
@@ -723,9 +701,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
                 jobs at the same time.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
-            **options: Without `preview`, the options of `submit_batch_operation`:
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token`, `reason`, `priority`.
+            **options: Without `preview`, the other options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.
@@ -806,9 +782,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
             available: Also include jobs whose retry is already due.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
-            **options: Without `preview`, the options of `submit_batch_operation`:
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token`, `reason`.
+            **options: Without `preview`, the other options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.
@@ -888,9 +862,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
                 jobs at once.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
-            **options: Without `preview`, the options of `submit_batch_operation`:
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token`, `reason`.
+            **options: Without `preview`, the other options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.
@@ -953,9 +925,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
             limit: How many jobs of one key run at once. None removes the key.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
-            **options: Without `preview`, the options of `submit_batch_operation`:
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token`, `reason`, `priority`.
+            **options: Without `preview`, the other options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.
@@ -1005,9 +975,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
             kind: New kind. The name that the task has now.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
-            **options: Without `preview`, the options of `submit_batch_operation`:
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token`, `reason`, `priority`.
+            **options: Without `preview`, the other options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.
@@ -1061,9 +1029,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
             max_attempts: Maximum number of attempts.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
-            **options: Without `preview`, the options of `submit_batch_operation`:
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token`, `reason`, `priority`.
+            **options: Without `preview`, the other options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.
@@ -1121,9 +1087,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
             priority: Priority.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
-            **options: Without `preview`, the options of `submit_batch_operation`:
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token`, `reason`.
+            **options: Without `preview`, the other options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.
@@ -1187,9 +1151,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
             payload: Payload. Any JSON value, such as {"by": "ada"}.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
-            **options: Without `preview`, the options of `submit_batch_operation`:
-                `idempotency_key`, `max_rows_per_second`, `not_before`, `max_jobs`, `hold_jobs`,
-                `trial`, `plan_token`, `reason`, `priority`.
+            **options: Without `preview`, the other options of `submit_batch_operation`.
 
         Returns:
             The new operation, or the preview, whose `summary` you can print.

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from awa.batch.kinds import KINDS, Kind
-from awa.batch.operation import OperationOptions, OptionsWithoutReason, SubmitOptions
+from awa.batch.request.options import OperationOptions, OptionsWithoutReason, SubmitOptions
 from awa.core.states import JobState
 
 PATH: Final = Path(__file__).with_name("methods.py")
@@ -28,7 +28,7 @@ from datetime import datetime
 from typing import Any, Literal, Unpack, overload
 
 from awa.batch.client.bulk.base import BulkBase
-from awa.batch.operation import OperationOptions, OptionsWithoutReason, SubmitOptions
+from awa.batch.request.options import OperationOptions, OptionsWithoutReason, SubmitOptions
 from awa.core.query.filter import JobFilter
 
 
@@ -113,13 +113,12 @@ def _docstring(kind: type[Kind]) -> str:
         details += f" For dead letters, use `{kind.for_dead_letters}`."
     if not kind.undoable:
         details += " This can't be undone."
-    options = ", ".join(f"`{name}`" for name in _options(kind).__annotations__)
     arguments = {
         "filter": 'A search such as `"queue:mail age:>1h"`, an `awa.JobFilter` or a mapping.',
         **{name: _description(kind, name) for name in kind.spec_fields()},
         "preview": "Change nothing, and return a preview that you can pass to `submit`.",
         "allow_all": "Confirm that an empty search is meant to select every job.",
-        "**options": f"Without `preview`, the options of `submit_batch_operation`: {options}.",
+        "**options": "Without `preview`, the other options of `submit_batch_operation`.",
     }
     entries = [
         textwrap.fill(f"    {name}: {text}", DOCSTRING_MAX_CHARS, subsequent_indent=" " * 8)

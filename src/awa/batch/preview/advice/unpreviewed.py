@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from psycopg import sql
 
@@ -27,12 +27,10 @@ PATHS_MAX_MS: Final = 2_000
 _SAMPLE: Final = {"examined_jobs": 10_000, "sample_jobs": 20}
 
 
-async def of_request(target: Target, op_kind: str, filter: Any, spec: Any) -> list[str]:
+async def of_request(target: Target, operation: ParsedOperation) -> list[str]:
     """Warn if an edit misses the arguments of Django's tasks. Call it before the submission."""
-    if op_kind != EditArgs.name:
+    if not isinstance(edit := operation.spec, EditArgs):
         return []
-    operation = ParsedOperation.parse(op_kind, filter, spec)
-    edit = cast("EditArgs", operation.spec)
     parts = await gather(target, lambda _, conn: _of_edit(conn, edit, operation.filter))
     return remarks.by_database(parts.results)
 
