@@ -58,7 +58,7 @@ async def filter_to_submit(
 
 def _has_terms_to_resolve(filter: Any) -> bool:
     fields = filter.given() if isinstance(filter, JobFilter) else filter
-    names = {"args_in", "near_matches", "operation_id", "exclude", *METADATA_FIELDS}
+    names = {"args_in", "near_matches", "operation_id", "exclude", "tags_none", *METADATA_FIELDS}
     return isinstance(fields, Mapping) and not names.isdisjoint(fields)
 
 
