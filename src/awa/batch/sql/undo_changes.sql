@@ -226,19 +226,20 @@ LANGUAGE sql VOLATILE AS $$
 $$;
 
 -- Returns whether an ended job hasn't changed since an operation ended it, and can be restored. A
--- job can wait for its callback again if that is still open.
+-- job can wait for its callback again if that is open, or has a response that it hasn't got.
 -- index: callbacks primary key
 -- params: the operation's item, and when the job ended
 CREATE OR REPLACE FUNCTION awa.is_as_ended(p_item awa.batch_operation_items,
                                            p_finalized_at timestamptz) RETURNS boolean
 LANGUAGE sql STABLE AS $$
     SELECT p_item.lane_id IS NULL AND p_finalized_at <= p_item.processed_at
+       AND NOT p_item.before @> '{"state": "cancelled"}'  -- revived, and ended by a kept response
        AND p_item.before @> '{"dlq": null}'  -- the operation has made it a dead letter
            = EXISTS (SELECT FROM awa.dlq_entries q WHERE q.job_id = p_item.job_id)
        AND (p_item.before ->> 'callback_id' IS NULL
             OR EXISTS (SELECT FROM awa.callbacks c
                         WHERE c.callback_id = (p_item.before ->> 'callback_id')::uuid
-                          AND c.resolution IS NULL));
+                          AND c.applied_at IS NULL AND c.resolution IS DISTINCT FROM 'abandoned'));
 $$;
 
 -- Returns null if a waiting job hasn't changed since an operation moved it, otherwise the reason
