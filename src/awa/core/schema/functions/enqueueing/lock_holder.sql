@@ -122,6 +122,14 @@ BEGIN
               AND NOT EXISTS (SELECT unnest(places.seqs) EXCEPT SELECT unnest(locked));
         PERFORM pg_sleep(0.01);
     END LOOP;
+    RETURN awa.hold_keys(p_jobs, p_keys);
+END $$;
+
+-- Returns whether each of these jobs still holds its key.
+-- index: unique_keys primary key
+CREATE OR REPLACE FUNCTION awa.hold_keys(p_jobs bigint[], p_keys bytea[]) RETURNS boolean
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
+BEGIN
     RETURN NOT EXISTS (SELECT FROM unnest(p_jobs, p_keys) u(job_id, key)
                         WHERE u.job_id IS DISTINCT FROM (SELECT k.job_id FROM awa.unique_keys k
                                                           WHERE k.key = u.key));
