@@ -60,13 +60,18 @@ BEGIN
                    AND NOT filter ?| '{failed_at_gte,failed_at_lt}'));
 END $$;
 
--- Returns a filter for the hold of an operation. By default, a dedupe leaves out the jobs with an
--- ordering key, because a hold would change the order of those that it keeps.
+-- Returns a filter for the hold of an operation. A hold changes the order of jobs with an ordering
+-- key, so the default hold of a dedupe leaves them out. So does that of an edit which
+-- request/ordering_keys.py hasn't checked for such jobs, or whose hold begins later.
 CREATE OR REPLACE FUNCTION awa.hold_filter(p_operation awa.batch_operations, p_filter jsonb)
 RETURNS jsonb
-LANGUAGE plpgsql IMMUTABLE AS $$
+LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-    IF p_operation.op_kind = 'dedupe' AND p_operation.hold_is_default THEN
+    IF p_operation.hold_is_default AND (
+           p_operation.op_kind = 'dedupe'
+           OR p_operation.op_kind IN ('edit_args', 'set_concurrency', 'set_kind')
+              AND (p_operation.cursor ? 'checks_order'
+                   OR awa.hold_begins_at(p_operation) IS NOT NULL)) THEN
         RETURN p_filter || jsonb_build_object(
             'ties_none', coalesce(p_filter -> 'ties_none', '[]') || '"ordered"');
     END IF;

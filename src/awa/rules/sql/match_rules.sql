@@ -222,8 +222,9 @@ BEGIN
              FROM jobs j,
                   awa.rule_value(r.per, r.per_name, j.kind, j.tags, j.args, j.metadata) value,
                   awa.was_changed_by(r.id, j.job_id, j.run_at) was_changed,
-                  awa.awaits_operation(r.id, r.guards_up_to, f.states, j.job_id, j.lane_seq,
-                                       j.attempt) awaits
+                  awa.awaits_operation(r.id, r.guards_up_to,
+                                       CASE WHEN j.state <> ALL (f.states) THEN f.states END,
+                                       j.job_id, j.lane_seq, j.attempt) awaits
             WHERE CASE WHEN (
                        (j.queue = ANY (r.queues) AND j.job_id <@ family.ids
                         AND j.job_id <= r.guards_up_to AND r.listed_ids @> j.job_id) IS NOT FALSE
@@ -283,8 +284,9 @@ END $$;
 
 -- Returns a row for each job and each enforced rule that applies to it or can't be evaluated for
 -- it.
--- index: the indexes of awa.rule_verdicts; rule_values and rule_jobs primary keys
--- bound: the given jobs, times the enforced rules
+-- index: the indexes of awa.rules_to_check and awa.rule_verdicts; rule_values and rule_jobs primary
+--        keys
+-- bound: the given jobs, times the enforced rules that can match them
 -- params: a lane and positions in it; ids of deferred jobs; rules to leave out. `wins` marks what
 --         applies to a job now: cancel, else hold, else the oldest change, else all rules that
 --         admit jobs. Only a hold wins without being sure. `has_turn`: a watched rule has let the
@@ -304,12 +306,9 @@ BEGIN
     RETURN QUERY
     WITH verdicts AS MATERIALIZED (
         SELECT matched.*, traits.rank, traits.admits, traits.changes_jobs, tracked.since
-          FROM awa.rule_verdicts(p_lane, p_seqs, p_deferred, ARRAY(
-                   SELECT rule.id FROM awa.enforced_rules rule
-                    WHERE (rule.id = ANY (p_ignored)) IS NOT TRUE
-                      -- Thousands of operations may wait, each with a hold on a few jobs.
-                      AND (rule.job_ids IS NULL OR rule.job_ids && (
-                           SELECT awa.given_job_ids(p_lane, p_seqs, p_deferred))))) matched
+          FROM awa.rules_to_check(p_lane, p_seqs, p_deferred, p_ignored) checked
+         CROSS JOIN awa.rule_verdicts(p_lane, checked.seqs, checked.deferred_ids, checked.rules)
+               matched
           JOIN awa.rule_actions traits ON traits.action = matched.action
           LEFT JOIN LATERAL (
                SELECT tracked.since FROM awa.rule_values tracked
