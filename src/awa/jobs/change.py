@@ -47,6 +47,7 @@ from awa.core.tasks.prepare import (
 )
 from awa.core.tasks.task import Tasks
 from awa.core.units.formatting import exact_time, quantity
+from awa.core.units.times import has_passed
 from awa.jobs.any_connection import naming_missing_role, read_job
 from awa.toolkit import merge
 from awa.toolkit.fleet import takes_target
@@ -223,7 +224,10 @@ async def reschedule_job(
     change = RecordedChange("rescheduled", f"to {exact_time(due)}")
     spec = {"run_at": due}
     async with _warning(conn, job_id, "reschedule", spec, warn):
-        return await _change(conn, job_id, change, actor, waiting, sets=spec)
+        job = await _change(conn, job_id, change, actor, waiting, sets=spec)
+    if has_passed(due):  # which is no mistake if a program has computed the time
+        warn([f"{exact_time(due)} is in the past, so the job is due now."])
+    return job
 
 
 async def retry_job(

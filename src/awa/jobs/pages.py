@@ -29,8 +29,8 @@ from awa.core.query.finding.count import too_few_to_estimate
 from awa.core.query.searching import search, search_text, search_words
 from awa.core.query.sql import ERRORED_FIELDS
 from awa.core.states import WAITING_STATES
-from awa.core.units.formatting import Count, total
-from awa.core.units.times import InvalidTime, typed_time
+from awa.core.units.formatting import Count, total, with_zone
+from awa.core.units.times import InvalidTime, has_passed, typed_time
 from awa.jobs import change as jobs
 from awa.jobs import (
     continuing,
@@ -463,13 +463,16 @@ async def move(request: Request, conn: Connection, job_id: int, form: Form) -> s
 
 @_action("reschedule")
 async def reschedule(request: Request, conn: Connection, job_id: int, form: Form) -> str:
-    """Change when the job is due."""
+    """Change when the job is due. A time that has passed is probably a mistake."""
     try:
         due = typed_time(form.get("run_at"), datetime.now(UTC), UTC, past=False)
     except InvalidTime as problem:
         raise invalid_field("run_at", str(problem)) from None
     except OverflowError:
         raise invalid_field("run_at", "must lie before the year 10000") from None
+    if has_passed(due):
+        request.state.offers_run_now = True  # for the page that shows the refusal
+        raise invalid_field("run_at", f"{with_zone(due)} has passed, so nothing was changed")
     await _refuse_overwriting(conn, job_id, form, "run_at")
     warnings: list[str] = []
     actor = actor_of(request).name

@@ -15,6 +15,8 @@ EXAMPLE: Final = "2026-06-01T12:00:00Z"
 DURATION_EXAMPLES: Final = "90s, 5m, 1h30m, 2d or 1w"
 DURATION_MAX: Final = timedelta(days=36_500)
 TEXT_MAX_CHARS: Final = 80
+# A time of day is typed without seconds, so the current minute means "now".
+NOW_MAX_AGE: Final = timedelta(minutes=1)
 
 _DATE: Final = r"(?P<date>\d{4}-\d\d-\d\d|\d{8}|\d{4}-?W\d\d(?:-?\d)?)"
 _CLOCK: Final = r"(?P<clock>\d?\d:\d\d(?::\d\d(?:[.,]\d+)?)?|\d{6}(?:[.,]\d+)?|\d{4}|\d\d)"
@@ -126,6 +128,11 @@ def typed_time(value: object, now: datetime, zone: tzinfo | None, *, past: bool)
     except (ValueError, OverflowError) as error:
         raise InvalidTime(f"{text[:TEXT_MAX_CHARS]!r} is not a time: {error}") from None
     return moments[0] if (moments[0] <= now) == past else moments[-1]
+
+
+def has_passed(due: datetime) -> bool:
+    """Return whether a due time is in the past, and not so recent that it means "now"."""
+    return datetime.now(UTC) - due >= NOW_MAX_AGE
 
 
 def _plain(text: str) -> str:

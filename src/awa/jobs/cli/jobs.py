@@ -26,6 +26,7 @@ from awa.core.query.redaction.shown import shown
 from awa.core.states import WAITING_STATES, JobState
 from awa.core.tasks.prepare import WORKFLOW_KEY
 from awa.core.units.formatting import attempts, brief, quantity, with_zone
+from awa.core.units.times import has_passed
 from awa.jobs import change as jobs_change
 from awa.jobs import listed_errors
 from awa.jobs.causes.cli import count
@@ -428,6 +429,9 @@ def reschedule(
 ) -> None:
     """Change when a waiting job is due."""
     moment = future_time(_either(run_at, at, "--run-at"), "run_at", datetime.now(UTC))
+    if has_passed(moment):
+        hint = f"to run the job now: awa job reschedule {job_id} now"
+        raise wrong("run_at", f"run_at: {with_zone(moment)} has passed", hint)
 
     async def work(session: Session) -> None:
         warnings: list[str] = []
