@@ -327,6 +327,7 @@ class Unmatched(Result):
         not_eligible: The values that only have jobs which the operation doesn't change.
         unchecked: The values without a job to change, for which not all other jobs were searched.
         similar: In a preview, the near matches that are left out, by value.
+        other_list: If the search has both values and IDs, the same report about the shorter list.
     """
 
     path: Annotated[str | None, "the argument; null for job ids"]
@@ -335,6 +336,9 @@ class Unmatched(Result):
     unchecked: Annotated[list[str], "no job to change; other jobs weren't all searched"]
     similar: NotRequired[
         Annotated[dict[str, list[str]], "in a preview: near matches that are left out, by value"]
+    ]
+    other_list: NotRequired[
+        Annotated[dict[str, Any], "with both values and ids: this report about the shorter list"]
     ]
 
 

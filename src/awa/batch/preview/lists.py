@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-from awa.batch.preview.counting.list_reports import has_unchecked_near_matches
+from awa.batch.preview.counting.list_reports import has_unchecked_near_matches, similar_values
 from awa.batch.request.plan import ParsedOperation
 from awa.batch.request.records.read import submitted_with
 from awa.batch.rows import Preview
@@ -34,7 +34,7 @@ async def preview_and_check_list(
         if has_unchecked_near_matches(report):
             await near_matches.check_to_the_end(target, listed_jobs.in_any_state(settled.filter))
         else:
-            near_matches.refuse(job_filter, report.get("similar", {}))
+            near_matches.refuse(job_filter, similar_values(report))
     return result | {"warnings": coded(Code.LIST, settled.remarks) + result["warnings"]}
 
 

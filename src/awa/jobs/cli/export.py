@@ -7,7 +7,7 @@ import typer
 
 from awa.core.formats.files import STDIN, written
 from awa.core.formats.tables import CSV, NDJSON
-from awa.core.query.advising import remarks
+from awa.core.query.advising import listed_jobs, remarks
 from awa.core.query.redaction.masking import NO_MASK, may_search_anywhere
 from awa.core.units.formatting import quantity
 from awa.jobs.export import Export, about_export, format_named
@@ -61,7 +61,8 @@ def export(
         async with activity(session.out, "Searching jobs"):
             jobs = await Export.begin(databases, job_filter, form, mask)
         if unmatched is not None:
-            name = job_filter.args_in["path"] if job_filter.args_in else "job_id"
+            main = listed_jobs.main_list(job_filter)
+            name = main.args_in["path"] if main.args_in else "job_id"
             with written(unmatched, "unmatched") as file:
                 file.write(CSV.head([name]) + CSV.rows([{name: v} for v in jobs.missing], [name]))
         if output == STDIN:

@@ -3,7 +3,12 @@
 from collections.abc import Sequence
 from typing import Final
 
-from awa.batch.preview.counting.list_reports import REASONS, has_unchecked_near_matches
+from awa.batch.preview.counting.list_reports import (
+    REASONS,
+    by_list,
+    has_unchecked_near_matches,
+    similar_values,
+)
 from awa.batch.rows import Unmatched
 from awa.core.query.advising import near_matches
 from awa.core.query.filter import JobFilter
@@ -19,21 +24,26 @@ def warnings(job_filter: JobFilter, report: Unmatched | None) -> list[str]:
     if report is None:
         return []
     similar = near_matches.remarks(
-        job_filter, report.get("similar", {}), is_complete=not has_unchecked_near_matches(report)
+        job_filter, similar_values(report), is_complete=not has_unchecked_near_matches(report)
     )
     return coded(Code.UNMATCHED_VALUES, summary(job_filter, report)) + coded(Code.LIST, similar)
 
 
-def summary(job_filter: JobFilter, report: Unmatched | None) -> list[str]:
-    """Return a sentence for each reason. Unknown `ids` already have a remark."""
-    if report is None or (job_filter.args_in is None and job_filter.ids is not None):
-        return []
-    noun = "id" if report["path"] is None else "value"
-    return [
-        f"{words} for {quantity(len(report[reason]), noun)}: {_format_values(report[reason])}."
-        for reason, words in REASONS.items()
-        if report[reason]
-    ]
+def summary(job_filter: JobFilter, report: Unmatched) -> list[str]:
+    """Return a sentence for each list and reason, unless the preview says it in other words."""
+    sentences = []
+    for part in by_list(report):
+        noun = "id" if part["path"] is None else "value"
+        for reason, words in REASONS.items():
+            if (values := part[reason]) and not (noun == "id" and _is_said(job_filter, reason)):
+                jobs = quantity(len(values), noun)
+                sentences.append(f"{words} for {jobs}: {_format_values(values)}.")
+    return sentences
+
+
+def _is_said(job_filter: JobFilter, reason: str) -> bool:
+    """Unknown `ids` have a remark. Without other terms, only its state leaves out a known one."""
+    return job_filter.ids is not None and (reason == "no_job" or len(job_filter.given()) == 1)
 
 
 def _format_values(values: Sequence[str]) -> str:

@@ -30,9 +30,19 @@ PRESENT_MAX_MS: Final = 10_000
 BY_ID_MAX_JOBS: Final = 20_000
 
 
+def by_list(report: Unmatched) -> list[Unmatched]:
+    """Return a report about each list of the search."""
+    return [report, cast("Unmatched", report["other_list"])] if "other_list" in report else [report]
+
+
+def similar_values(report: Unmatched) -> dict[str, list[str]]:
+    """Return the near matches that are left out, by value."""
+    return next((part["similar"] for part in by_list(report) if "similar" in part), {})
+
+
 def has_unchecked_near_matches(report: Unmatched) -> bool:
     """Return whether a value that resembles the value of a job may still have a job of its own."""
-    return not report.get("similar", {}).keys().isdisjoint(report["unchecked"])
+    return any(part.get("similar", {}).keys() & part["unchecked"] for part in by_list(report))
 
 
 async def look_up(
@@ -44,25 +54,35 @@ async def look_up(
     a warning if the search for near matches is unfinished.
     """
     await listed_jobs.check_list(conn, job_filter)
-    statement = run.statement("counting/list_eligible").format(
-        key=listed_jobs.key_of(job_filter), jobs=eligible, filter=compile_filter(job_filter).sql
-    )
-    rows = await run.rows_of(conn, statement, {**params, "ids_max": BY_ID_MAX_JOBS + 1})
-    matched = {row["value"] for row in rows}
-    others = [
-        value for value in await listed_jobs.values_of(conn, job_filter) if value not in matched
-    ]
-    ids = [job_id for row in rows for job_id in row["ids"]]
+
+    async def compare(listed: JobFilter) -> tuple[list[int], Unmatched, listed_jobs.Comparison]:
+        statement = run.statement("counting/list_eligible").format(
+            key=listed_jobs.key_of(listed), jobs=eligible, filter=compile_filter(job_filter).sql
+        )
+        rows = await run.rows_of(conn, statement, {**params, "ids_max": BY_ID_MAX_JOBS + 1})
+        matched = {row["value"] for row in rows}
+        values = await listed_jobs.values_of(conn, listed)
+        others = [value for value in values if value not in matched]
+        in_any_state = listed_jobs.in_any_state(listed)
+        compared = await listed_jobs.compare(conn, in_any_state, others, PRESENT_MAX_MS)
+        report = _with_masked_values(_unmatched_report(listed, others, compared))
+        return [job_id for row in rows for job_id in row["ids"]], report, compared
+
+    ids, report, compared = await compare(job_filter)
+    if listed_jobs.has_two_lists(job_filter):
+        _, of_ids, _ = await compare(listed_jobs.only_ids(job_filter))
+        report = _of_both(job_filter, report, of_ids)
     narrowed = (
         job_filter.model_copy(update={"ids": ids}) if len(ids) <= BY_ID_MAX_JOBS else job_filter
     )
-    in_any_state = listed_jobs.in_any_state(job_filter)
-    compared = await listed_jobs.compare(conn, in_any_state, others, PRESENT_MAX_MS)
-    return (
-        narrowed,
-        _with_masked_values(_unmatched_report(job_filter, others, compared)),
-        near_matches.unfinished(compared),
-    )
+    return narrowed, report, near_matches.unfinished(compared)
+
+
+def _of_both(job_filter: JobFilter, of_values: Unmatched, of_ids: Unmatched) -> Unmatched:
+    """Return the report about the longer list, with that about the other one inside it."""
+    if listed_jobs.main_list(job_filter).args_in is None:
+        return of_ids | {"other_list": dict(of_values)}
+    return of_values | {"other_list": dict(of_ids)}
 
 
 def _unmatched_report(
@@ -79,6 +99,15 @@ def _unmatched_report(
 
 def merge_reports(parts: Sequence[Unmatched], *, is_complete: bool) -> Unmatched:
     """Return the report of a fleet: the values that select a job in none of its databases."""
+    reports = [report for part in parts for report in by_list(part)]
+    first, *others = (
+        _merged([report for report in reports if report["path"] == listed["path"]], is_complete)
+        for listed in by_list(parts[0])
+    )
+    return first | {"other_list": dict(others[0])} if others else first
+
+
+def _merged(parts: Sequence[Unmatched], is_complete: bool) -> Unmatched:
     reasons = [
         {value: category for category in REASONS for value in part[category]} for part in parts
     ]
@@ -116,13 +145,18 @@ async def of_operation(conn: Connection, operation_id: UUID | str) -> Unmatched:
             f"operation {operation_id} hasn't compared its list with all jobs",
             hint="wait for the end of its scan, or use the preview",
         )
+    lists = JobFilter.model_construct(**row.pop("lists"))
     if row["path"] is not None:
         refuse_hidden_fields(JobFilter.model_construct(args_in={"path": row["path"]}))
         if hidden_in_lists.get().may_hide(row["path"]):  # as in the operation's filter
             row |= {reason: [MASKED] * len(row[reason]) for reason in REASONS if reason in row}
-    return remarks.added(
-        _with_masked_values(row | {"unchecked": []}), [ERASED] if is_erased else []
-    )
+    report = _with_masked_values(row | {"unchecked": []})
+    if listed_jobs.has_two_lists(lists):  # the scan has only compared the values
+        ids = await listed_jobs.values_of(conn, listed_jobs.only_ids(lists))
+        params = {"id": as_uuid(operation_id), "ids": list(map(int, ids))}
+        (of_ids,) = await run.rows(conn, "counting/ids_without_item", params)
+        report = _of_both(lists, report, _with_masked_values(of_ids | {"unchecked": []}))
+    return remarks.added(report, [ERASED] if is_erased else [])
 
 
 def _with_masked_values(report: Row) -> Unmatched:

@@ -85,10 +85,31 @@ def key_of(job_filter: JobFilter) -> sql.Composable:
     return sql.SQL("j.id::text" if job_filter.args_in is None else ARG_KEY)
 
 
+def only_ids(job_filter: JobFilter) -> JobFilter:
+    """Return the filter's list of ids, without its other terms."""
+    return JobFilter.model_construct(ids=job_filter.ids, ids_in=job_filter.ids_in)
+
+
+def has_two_lists(job_filter: JobFilter) -> bool:
+    """Return whether a filter has a list of values and a list of ids."""
+    return job_filter.args_in is not None and only_ids(job_filter).has_list
+
+
+def main_list(job_filter: JobFilter) -> JobFilter:
+    """Return the filter, or only its ids if they outnumber its values. Stored lists are long.
+
+    A file of misses has room for one list, and `arg:tenant=acme` beside ten ids is a condition.
+    """
+    if job_filter.args_in is None or "list" in job_filter.args_in:
+        return job_filter
+    is_longer = job_filter.ids_in or len(job_filter.ids or ()) > len(job_filter.args_in["values"])
+    return only_ids(job_filter) if is_longer else job_filter
+
+
 def in_any_state(job_filter: JobFilter) -> JobFilter:
     """Return the filter for the jobs that keep a value from being reported as `no_job`."""
     if job_filter.args_in is None:
-        return JobFilter.model_construct(ids=job_filter.ids, ids_in=job_filter.ids_in)
+        return only_ids(job_filter)
     return job_filter.model_copy(update={"state": None, "states": None})
 
 
@@ -118,17 +139,19 @@ async def compare(
     *,
     known_jobs: KnownJobs = NOT_SEARCHED,
     must_complete: bool = False,
+    listed: JobFilter | None = None,
 ) -> Comparison:
     """Look for these values of a checked list among the jobs that match the rest of the filter.
 
     Each of the two searches may take `max_ms`. With `must_complete`, the search for the values
-    themselves goes on to its end, or raises TooSlow.
+    themselves goes on to its end, or raises TooSlow. `listed` chooses one of two lists.
     """
+    listed = listed or job_filter
     max_ms = SEARCH_MAX_MS if max_ms is None else max_ms
-    search = _Search(conn, job_filter, values)
+    search = _Search(conn, job_filter, listed, values)
     await search.among(known_jobs.ids)
     is_complete = known_jobs.is_all or await search.exact(math.inf if must_complete else max_ms)
-    if not search.missing or job_filter.args_in is None:
+    if not search.missing or listed.args_in is None:
         return Comparison(search.missing, is_complete=is_complete)
     has_all_similar = await search.similar(max_ms)  # which finds equal values too
     similar = await _similar_by_value(conn, job_filter, search.missing, search.keys)
@@ -186,11 +209,14 @@ def _forms(value: str) -> list[str]:
 class _Search:
     """Reads jobs, newest first, until no value is `missing`. `keys` are the similar values."""
 
-    def __init__(self, conn: Connection, job_filter: JobFilter, values: Sequence[str]) -> None:
+    def __init__(
+        self, conn: Connection, job_filter: JobFilter, listed: JobFilter, values: Sequence[str]
+    ) -> None:
         self.keys: dict[str, int] = {}  # each with the id of a job
         self.missing = list(values)
         self._conn = conn
         self._filter = job_filter
+        self._listed = listed
         self._path = {"f_args_in_path": job_filter.args_in and job_filter.args_in["path"]}
         self._searched_forms: Collection[str] = ()
 
@@ -216,7 +242,7 @@ class _Search:
             "max_chars": VALUE_MAX_CHARS,
         }
         of_rest = compile_prefilter(rest)
-        is_similar = run.statement("query/may_be_similar").format(key=key_of(self._filter))
+        is_similar = run.statement("query/may_be_similar").format(key=key_of(self._listed))
         prefilter = replace(
             of_rest,
             sql=sql.SQL("{} AND {}").format(of_rest.sql, is_similar),
@@ -226,9 +252,9 @@ class _Search:
         return await self._walk(rest, lambda: prefilter, max_ms)
 
     def _has_missing_value(self) -> Predicate:
-        if self._filter.args_in is None:
+        if self._listed.args_in is None:
             return compile_prefilter(self._filter)
-        missing = ArgsIn(path=self._filter.args_in["path"], values=self.missing)
+        missing = ArgsIn(path=self._listed.args_in["path"], values=self.missing)
         return compile_prefilter(self._filter.model_copy(update={"args_in": missing}))
 
     async def _walk(
@@ -268,7 +294,7 @@ class _Search:
     async def _read_keys(self, job_filter: JobFilter, ids: Sequence[int]) -> None:
         predicate = compile_filter(job_filter.model_copy(update={"ids": list(ids)}))
         statement = run.statement("query/listed_keys").format(
-            key=key_of(self._filter), filter=predicate.sql
+            key=key_of(self._listed), filter=predicate.sql
         )
         rows = await run.rows_of(self._conn, statement, predicate.params | self._path)
         keys = {row["value"]: row["job_id"] for row in rows if row["value"] is not None}

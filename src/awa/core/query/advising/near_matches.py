@@ -112,8 +112,13 @@ async def for_export(target: Connection | Databases, job_filter: JobFilter) -> R
     _, compared = await _compare(target, settled.filter, must_complete=True)
     if job_filter.near_matches is None:
         refuse(job_filter, compared.similar)
-    missing = list(map(shown_value, compared.missing))
-    return ResolvedFilter(settled.filter, settled.remarks + _report(job_filter, compared), missing)
+    about = settled.remarks + _report(job_filter, compared)
+    if listed_jobs.has_two_lists(job_filter):
+        ids = listed_jobs.only_ids(job_filter)
+        _, of_ids = await _compare(target, settled.filter, must_complete=True, listed=ids)
+        about += _misses(ids, of_ids)
+        compared = of_ids if listed_jobs.main_list(job_filter).args_in is None else compared
+    return ResolvedFilter(settled.filter, about, list(map(shown_value, compared.missing)))
 
 
 async def check_page(
@@ -123,9 +128,15 @@ async def check_page(
     if not job_filter.has_list:
         return []
     if job_filter.near_matches is None:
-        return _report(job_filter, await _checked(conn, settled, known_jobs))
-    _, compared = await _compare(conn, settled, known_jobs=known_jobs)
-    return _report(job_filter, compared)
+        compared = await _checked(conn, settled, known_jobs)
+    else:
+        _, compared = await _compare(conn, settled, known_jobs=known_jobs)
+    about = _report(job_filter, compared)
+    if listed_jobs.has_two_lists(job_filter):
+        ids = listed_jobs.only_ids(job_filter)
+        _, of_ids = await _compare(conn, settled, known_jobs=known_jobs, listed=ids)
+        about += _misses(ids, of_ids)
+    return about
 
 
 async def about_page(
@@ -211,6 +222,7 @@ async def _compare(
     must_complete: bool = False,
     needs_all: bool = False,
     needs_list: bool = True,
+    listed: JobFilter | None = None,
 ) -> tuple[list[str], Comparison]:
     """Return the values of the list, and their comparison with the jobs of all databases."""
 
@@ -218,9 +230,15 @@ async def _compare(
         refuse_hidden_fields(job_filter)
         if needs_list:
             await listed_jobs.check_list(conn, job_filter)
-        values = await listed_jobs.values_of(conn, job_filter)
+        values = await listed_jobs.values_of(conn, listed or job_filter)
         return values, await listed_jobs.compare(
-            conn, job_filter, values, max_ms, known_jobs=known_jobs, must_complete=must_complete
+            conn,
+            job_filter,
+            values,
+            max_ms,
+            known_jobs=known_jobs,
+            must_complete=must_complete,
+            listed=listed,
         )
 
     gathered = (await gather(target, compare_part)).check()
