@@ -28,6 +28,7 @@ class Code(IntEnum):
 
     # It misses jobs.
     JOBS_TAKEN = auto()
+    LATE_HOLD = auto()
     UNLISTED_DATABASE = auto()
     SEARCH = auto()
     UNCHECKED_JOBS = auto()

@@ -42,7 +42,7 @@ from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.query.searching.filter_arguments import search_words
 from awa.core.states import JobState
-from awa.core.warning_codes import Code, having
+from awa.core.warning_codes import Code, having, without
 from awa.toolkit.console import pages as console
 from awa.toolkit.console.context import database_url
 from awa.toolkit.console.pages import go, go_to
@@ -76,6 +76,9 @@ class Check:
         """Return the check with the operator's choice. A continuation inherits its proposal."""
         proposal = self.spec.holds_by_default if inherited is None else inherited
         check = replace(self, proposes_hold=proposal)
+        if inherited:  # a hold that was asked for doesn't wait for an approval
+            warnings = without(self.preview["warnings"], Code.LATE_HOLD)
+            check = replace(check, preview=self.preview | {"warnings": warnings})
         is_choice = check.can_hold and choice != proposal
         return replace(check, hold_choice=choice if is_choice else None)
 
@@ -84,6 +87,11 @@ class Check:
         """True if the form has the checkbox of `hold_jobs`."""
         can_start = self.spec.can_hold and JobState.AVAILABLE in self.spec.eligible
         return can_start or self.proposes_hold
+
+    @property
+    def holds_late(self) -> bool:
+        """True if the proposed hold begins only with an approval."""
+        return self.proposes_hold and bool(having(self.preview["warnings"], Code.LATE_HOLD))
 
     @property
     def is_held(self) -> bool:

@@ -41,6 +41,7 @@ from awa.core.query.searching import search, search_text
 from awa.core.settings import Settings
 from awa.core.states import JobState
 from awa.core.units.formatting import brief, counted, quantity
+from awa.core.warning_codes import Code, having
 from awa.jobs import read as jobs
 from awa.jobs import wait_reasons
 from awa.queues import read as queues
@@ -164,6 +165,7 @@ class JobAdmin(_Pages):
             page["can_hold"] = kind.can_hold and JobState.AVAILABLE in kind.eligible
             page["proposes_hold"] = kind.holds_by_default
             page["is_held"] = kind.holds_by_default if choice is None else choice
+            page["holds_late"] = bool(having(plan["warnings"], Code.LATE_HOLD))
             outline = preview_outline(plan)
             command = form.spec.command(outline.jobs)
             idempotency_key = uuid4()  # sending the form twice submits one operation

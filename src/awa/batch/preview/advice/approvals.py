@@ -1,12 +1,20 @@
 """Say in a preview that the operation would wait for an approval."""
 
+from typing import Final
+
+from awa.batch.kinds.base import KINDS
 from awa.batch.preview.advice.part import Part
 from awa.batch.request import approval
 from awa.batch.rows import Preview
 from awa.core.fleet.gather import Gathered, as_databases
+from awa.core.states import WAITING_STATES
 from awa.core.units.formatting import quantity
 from awa.core.warning_codes import Code, Coded, worst_first
 from awa.toolkit.fleet import Target
+
+_LATE_HOLD: Final = (
+    "By default, the jobs can start until the operation is approved, and are only held after that."
+)
 
 
 async def with_approval(
@@ -18,7 +26,18 @@ async def with_approval(
     """
     why = await policy_reason(target, summary) if with_policy else None
     why = why or next(filter(None, (part.counted.why for part in parts.results.values())), None)
-    return summary | {"warnings": worst_first(summary["warnings"] + remarks(why))}
+    warnings = summary["warnings"] + remarks(why)
+    if why and _would_hold(summary):
+        warnings.append(Coded(Code.LATE_HOLD, _LATE_HOLD))
+        summary = summary | {"prefetched": 0}  # which no hold takes back before they start
+    return summary | {"warnings": worst_first(warnings)}
+
+
+def _would_hold(summary: Preview) -> bool:
+    """Return whether an operator may expect the default hold to keep these jobs from starting."""
+    kind = KINDS.get(summary["op_kind"])
+    is_expected = kind is None or kind.holds_by_default  # some undos hold their jobs too
+    return is_expected and not WAITING_STATES.isdisjoint(summary["breakdown"]["state"])
 
 
 async def policy_reason(target: Target, summary: Preview) -> str | None:
