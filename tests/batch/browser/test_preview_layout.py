@@ -55,3 +55,16 @@ async def test_sentence_warnings_and_button_fit_one_screen(site, page):
         for part in (".op-summary", "#warnings", "#go button"):
             await expect(page.locator(part)).to_be_in_viewport(ratio=1)
         await shoot(page, f"preview-{change.partition('&')[0]}")
+
+
+async def test_phone_shows_the_old_and_new_values_of_the_first_changed_job(site, page):
+    await site.enqueue(4, queue="email", args={"bucket": "new"})
+    await site.enqueue(2, queue="email", args={"bucket": "old"})
+    await page.set_viewport_size({"width": 390, "height": 844})
+    await visit(page, "operations/new?q=queue:email&op_kind=edit_args")
+    await page.locator("[name='edit_args.set']").fill('{"bucket": "new"}')
+    await follow(page, page.locator("[name=check]"))
+    await expect(page.locator(".sample del:visible")).to_contain_text("old")
+    await expect(page.locator(".sample ins:visible")).to_contain_text("new")
+    await expect(page.locator(".sample td:visible")).to_have_count(1)
+    await shoot(page, "preview-edit-phone")
