@@ -29,8 +29,10 @@ if TYPE_CHECKING:
     from awa.batch.request.wording import headline, reason_in_words, result
     from awa.batch.rows import Consequence, Move, Times
     from awa.batch.run.trial import FLEET
+    from awa.batch.service import get as get_operation
     from awa.batch.submit.control import update_gauges
     from awa.batch.submit.drift import PlanDrifted
+    from awa.batch.submit.undo import why_not_undoable
 else:
     __getattr__, __dir__ = lazy.exports(
         globals(),
@@ -67,6 +69,8 @@ else:
             "awa.batch.request.plan": ["ParsedOperation"],
             "awa.batch.request.queue_limits": ["check as check_queue_limits"],
             "awa.batch.submit.drift": ["PlanDrifted"],
+            "awa.batch.submit.undo": ["why_not_undoable"],
+            "awa.batch.service": ["get as get_operation"],
             "awa.batch.request.wording": ["headline", "reason_in_words", "result"],
         },
     )
@@ -92,6 +96,7 @@ __all__ = [
     "complete_id",
     "consequences_of_job",
     "consequences_of_rule",
+    "get_operation",
     "headline",
     "jobs_taken_from_queue",
     "jobs_taken_from_rule",
@@ -106,4 +111,5 @@ __all__ = [
     "throttle_in_words",
     "trial_in_words",
     "update_gauges",
+    "why_not_undoable",
 ]

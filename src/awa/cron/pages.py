@@ -64,11 +64,12 @@ async def preview_change(
     to_kind: str = "",
     to_queue: str = "",
     paused_since: str = "",
+    reason: str = "",
 ) -> Response:
     """Show the form for many schedules, and the preview once some are selected."""
     values = action, kind, search, to_kind, to_queue, paused_since
     fields = dict(zip(CHANGE_FIELDS, values, strict=True))
-    context: dict[str, Any] = {"fields": fields, "problems": {}, "plan": None}
+    context: dict[str, Any] = {"fields": fields, "problems": {}, "plan": None, "reason": reason}
     # A finding links here without a target, so a missing target isn't shown as an error.
     is_filled = action != "change" or {"to_kind", "to_queue"} & request.query_params.keys()
     try:
@@ -77,12 +78,17 @@ async def preview_change(
         context["problems"] = {problem.field: problem.message for problem in error.fields}
         return render(request, "cron/change.html", status=422, **context)
     if change:
-        return await _preview(request, fields, change)
+        return await _preview(request, fields, change, reason)
     return render(request, "cron/change.html", **context)
 
 
 async def _preview(
-    request: Request, fields: dict[str, str], change: Change, *, has_drifted: bool = False
+    request: Request,
+    fields: dict[str, str],
+    change: Change,
+    reason: str,
+    *,
+    has_drifted: bool = False,
 ) -> Response:
     plan = await bulk_changes.apply(target_of(request), change, preview=True)
     if change.paused_since:  # an age would be a later time at the confirmation
@@ -94,6 +100,7 @@ async def _preview(
         fields=fields,
         problems={},
         plan=plan,
+        reason=reason,
         has_drifted=has_drifted,
         words=wording.selected_words(change, plan),
         advice=None if change.action == "resume" else waiting_jobs.search_advice(change.kind),
@@ -112,7 +119,7 @@ async def confirm_change(request: Request) -> Response:
     try:
         result = await api.apply_change(request, change, form.get("reason") or None, token)
     except batch.PlanDrifted:
-        return await _preview(request, fields, change, has_drifted=True)
+        return await _preview(request, fields, change, form.get("reason"), has_drifted=True)
     notice = wording.changed_words(change, result)
     if missing := result.get("unreachable"):
         notice += f" Nothing was changed in {', '.join(missing)}, which can't be reached."
@@ -159,7 +166,7 @@ async def schedule(request: Request, name: str, cursor: str | None = None) -> Re
 @router.get("/cron/backfill")
 @needs(Right.READ)
 async def preview_backfill(
-    request: Request, name: str, since: str = "", until: str = ""
+    request: Request, name: str, since: str = "", until: str = "", reason: str = ""
 ) -> Response:
     """Show the missed ticks of a range, which begins at the first missed one by default."""
     plan = None
@@ -185,6 +192,7 @@ async def preview_backfill(
         timezone=row["timezone"],
         since=since,
         until=until,
+        reason=reason,
         problems=problems,
         plan=plan,
         words=plan and wording.preview_words(plan),

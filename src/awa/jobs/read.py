@@ -117,7 +117,7 @@ async def detail(
         responses = await callbacks.of_job(conn, job_id)
         key = await change.key_document(conn, job_id, job["queue"], job["state"])
         concurrency = await concurrency_of(conn, job_id)
-        refusals = await _refusals_of_workflows(conn, job)
+        refusals = _refusals_of_key(job, key) | await _refusals_of_workflows(conn, job)
         result = await without_hidden_steps(conn, job, mask)
         await copies.hide_omitted(conn, [job], mask)
     is_strict = concurrency is not None and job["metadata"].get(SEQUENTIAL_KEY) is True
@@ -146,6 +146,15 @@ async def detail(
 def actions(state: str) -> dict[str, str | None]:
     """Return for each action None if it is possible in this state, otherwise the reason."""
     return {action: reasons.get(state) for action, reasons in _WHY_NOT.items()}
+
+
+def _refusals_of_key(job: Row, key: change.UniqueKey | None) -> dict[str, str]:
+    """Return the retry of an ended job, if another job holds the key that it would need."""
+    if key is None or key["holder"] in (None, job["id"]) or "available" not in key["states"]:
+        return {}
+    is_retriable = job["state"] in ("failed", "cancelled")
+    why = f"job {key['holder']} holds its unique key; retry it after that job has ended"
+    return {"retry": why} if is_retriable else {}
 
 
 async def _refusals_of_workflows(conn: Connection, job: Row) -> dict[str, str]:

@@ -90,6 +90,7 @@ async def drain(request: Request) -> Response:
     """Cancel the jobs that the user confirmed, unless their number has grown too much."""
     form = await read_form(request)
     name = check_queue(form.required("queue"))
+    reason = form.get("reason").strip()
     confirmed_jobs = whole_number(form.required("seen")) or 0
     before = check_run_at(form.get("before"), field="before") if form.get("before") else None
     fields: dict[str, Any] = {"queue": name, "states": sorted(WAITING_STATES)}
@@ -101,12 +102,12 @@ async def drain(request: Request) -> Response:
             f"The queue now has {formatting.quantity(now)} instead of {confirmed_jobs:,}. "
             "Nothing was changed. Check the new number."
         )
-        return await _drain_page(request, name, status=409, refusal=changed)
+        return await _drain_page(request, name, reason, status=409, refusal=changed)
     if not is_confirmed(form, confirmed_jobs):
         return await _drain_page(
-            request, name, status=422, problem=f"Type {confirmed_jobs:,} to continue"
+            request, name, reason, status=422, problem=f"Type {confirmed_jobs:,} to continue"
         )
-    result = await drain_queue(request, name, form.get("reason").strip() or None, before)
+    result = await drain_queue(request, name, reason or None, before)
     if result.more:
         return go_to(request, operation_url(request, result.operation["id"]))
     were = "was" if result.changed == 1 else "were"
@@ -150,6 +151,7 @@ async def queue_page(request: Request, name: str) -> Response:
 async def _drain_page(
     request: Request,
     name: str,
+    reason: str = "",
     *,
     status: int = 200,
     problem: str | None = None,
@@ -163,6 +165,7 @@ async def _drain_page(
         request,
         "queues/queue_drain.html",
         before=before.isoformat(),
+        reason=reason,
         taken_jobs=taken_jobs,
         status=status,
         queue=queue,

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
-from awa.batch import preview_outline
-from awa.core.errors import Forbidden, TooSlow, ValidationError, invalid_field
+from awa.batch import get_operation, preview_outline, why_not_undoable
+from awa.core.errors import Forbidden, NotFound, TooSlow, ValidationError, invalid_field
 from awa.core.fleet.gather import Databases
 from awa.core.query.filter import JobFilter
 from awa.core.query.rule_changes import rule_change_words
@@ -35,6 +35,7 @@ from awa.toolkit.http.shares import Use
 
 # The form doesn't wait longer for its numbers, because it is used in emergencies.
 PREVIEW_MAX_MS: Final = 2_000
+OPTION_FIELDS: Final = ("reason", "expires_at")
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
@@ -46,6 +47,8 @@ class RuleForm:
     q: str
     action: str
     texts: dict[str, str]
+    options: dict[str, str]
+    """The `OPTION_FIELDS` that aren't empty. Each later preview keeps them."""
     rule: Rule | None = None
     had_states: bool = False
     typed: search.Search | None = None
@@ -82,9 +85,8 @@ async def create(request: Request) -> Response:
     """Create the rule that was previewed."""
     posted = await read_form(request)
     form = _read(request, {name: posted.get(name) for name in posted})
-    entered = {"reason": posted.get("reason"), "expires_at": posted.get("expires_at")}
     if form.rule is None:
-        return await _form_page(request, form, 422, **entered)
+        return await _form_page(request, form, 422)
     try:
         await _check_typed(request, form.rule, posted)
         rule = await service.create(
@@ -93,16 +95,16 @@ async def create(request: Request) -> Response:
             form.rule.spec.to_json(),
             form.rule.filter,
             actor=actor_of(request).name,
-            reason=entered["reason"] or None,
-            expires_at=entered["expires_at"] or None,
+            reason=form.options.get("reason"),
+            expires_at=form.options.get("expires_at"),
             allow_all="all" in posted,
             settings=served(request).settings,
         )
     except ValidationError as error:
         form.problems = _problems(error, "")
-        return await _form_page(request, form, 422, **entered)
+        return await _form_page(request, form, 422)
     warnings = without(rule["warnings"], Code.JOBS_TAKEN)  # the rule's page shows these
-    expiry = expiry_words(entered["expires_at"] or None, form.rule.lifetime)
+    expiry = expiry_words(form.options.get("expires_at"), form.rule.lifetime)
     notice = "\n".join([f"The rule is in force {expiry}.", *warnings])
     return go(request, "/rules/{}", rule["id"], notice=notice)
 
@@ -152,6 +154,15 @@ async def _taken_jobs(databases: Databases, rule: StoredRule) -> list[str]:
         return []
 
 
+async def _why_no_undo(databases: Databases, rule: StoredRule) -> str | None:
+    """Return why the changes of an ended rule can't be undone now. They become an operation."""
+    try:
+        operation = await get_operation(databases, rule["id"])
+    except NotFound:
+        return "the maintenance leader hasn't recorded its changes yet, or has deleted the record"
+    return why_not_undoable(operation, operation["undos"])
+
+
 @router.get("/rules/{id}")
 @needs(Right.READ)
 async def rule_page(request: Request, id: str, cursor: str | None = None) -> Response:
@@ -163,12 +174,15 @@ async def rule_page(request: Request, id: str, cursor: str | None = None) -> Res
         text = search_text.write(rule["filter"])
     except ValidationError:  # a hidden value
         text = None
+    has_undo = rule["state"] != "active" and rule["affected"] and not holds_jobs(rule["action"])
     return render(
         request,
         "rules/rule.html",
         rule=rule,
         search=text,
         taken_jobs=await _taken_jobs(databases, rule),
+        has_undo=has_undo,
+        why_no_undo=await _why_no_undo(databases, rule) if has_undo else None,
         holds=holds_jobs(rule["action"]),
         fields=_changeable(rule["action"]),
         texts=_texts(rule),
@@ -213,8 +227,9 @@ async def change(request: Request, id: str) -> Response:
 @router.post("/rules/{id}/end")
 @needs(Right.CHANGE)
 async def end(request: Request, id: str) -> Response:
-    """End a rule."""
+    """End a rule, or with `releasing` the spread of one that has ended."""
     posted = await read_form(request)
+    is_releasing = "releasing" in posted
     text = posted.get("spread").strip()
     spread = duration(text) if text else None
     if text and spread is None:
@@ -226,16 +241,19 @@ async def end(request: Request, id: str) -> Response:
         spread_seconds=spread,
         actor=actor_of(request).name,
         reason=posted.get("reason") or None,
-        only_active=True,
+        only_active=not is_releasing,
     )
-    notice = "\n".join(["The rule has ended.", *rule.get("warnings", ())])
+    result = "The remaining jobs are being released." if is_releasing else "The rule has ended."
+    notice = "\n".join([result, *rule.get("warnings", ())])
     return go(request, "/rules/{}", id, notice=notice)
 
 
 def _read(request: Request, fields: Mapping[str, str]) -> RuleForm:
     action = fields.get("action") or "hold"
     texts = {name: text.strip() for name, text in fields.items() if "." in name and text.strip()}
-    form = RuleForm(fields.get("q", "").strip(), action if action in ACTIONS else "hold", texts)
+    options = {name: fields[name] for name in OPTION_FIELDS if fields.get(name)}
+    q = fields.get("q", "").strip()
+    form = RuleForm(q, action if action in ACTIONS else "hold", texts, options)
     try:
         parsed = search.parse_for_change(form.q, now=datetime.now(UTC))
         # Links come from lists of one state, but a rule applies to jobs in every waiting state.
@@ -289,9 +307,7 @@ def _problems(error: ValidationError, prefix: str) -> dict[str, str]:
     return {prefix + name_of(problem.field): problem.message + hint for problem in error.fields}
 
 
-async def _form_page(
-    request: Request, form: RuleForm, status: int = 200, **entered: str
-) -> Response:
+async def _form_page(request: Request, form: RuleForm, status: int = 200) -> Response:
     preview = None
     if form.rule is not None:
         try:
@@ -317,5 +333,5 @@ async def _form_page(
         to_type=form.rule and _to_type(form.rule, preview),
         frozen=form.rule and search_text.write(form.rule.filter),
         entered={"reason": "", "expires_at": "24h" if form.rule and form.rule.lifetime else NEVER}
-        | entered,
+        | form.options,
     )

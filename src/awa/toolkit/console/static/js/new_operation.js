@@ -1,7 +1,7 @@
 // Counts the jobs while you type, and removes the check when the form above it changes.
 
 import { $, on, onAny } from "./dom.js";
-import { addOptions, lapse } from "./preview.js";
+import { addOptions, addOptionsToLinks, lapse } from "./preview.js";
 
 const PAUSE_MS = 250;
 const SEARCH_PASTE_MAX_CHARS = 200;
@@ -89,12 +89,7 @@ const leadsHere = (address) => new URL(address).pathname.startsWith(form.dataset
 on(document, "formdata", ({ target, formData }) => {
   if (target.getAttribute("id") !== "go" && leadsHere(target.action)) addOptions(formData);
 });
-onAny("click", "#operation a[href], #check a[href]", (_, link) => {
-  if (!leadsHere(link.href)) return;
-  const address = new URL(link.href);
-  addOptions(address.searchParams);
-  link.href = address;
-});
+addOptionsToLinks("#operation a[href], #check a[href]", form.dataset.which);
 
 // Choosing a change hides the others, except while the arrow keys move through them.
 const allKinds = $("#all-kinds");
