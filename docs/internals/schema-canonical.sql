@@ -533,7 +533,9 @@ CREATE TABLE awa.rules (
     name text,
     version text,
     begins_at timestamp with time zone,
-    divided_by integer
+    divided_by integer,
+    term_name text,
+    term_hashes bigint[]
 )
 WITH (fillfactor='50');
 CREATE TABLE awa.job_changes (
@@ -1206,7 +1208,9 @@ CREATE VIEW awa.active_rules AS
     name,
     version,
     begins_at,
-    divided_by
+    divided_by,
+    term_name,
+    term_hashes
    FROM awa.rules rule
   WHERE ((ended_at IS NULL) AND ((expires_at IS NULL) OR (expires_at > clock_timestamp())) AND ((begins_at IS NULL) OR (begins_at <= clock_timestamp())));
 CREATE TABLE awa.activity (
@@ -2268,6 +2272,17 @@ CREATE TABLE awa.standby_waits (
     since timestamp with time zone NOT NULL,
     checked_at timestamp with time zone NOT NULL
 );
+CREATE VIEW awa.stopping_operations AS
+ SELECT id,
+    op_kind,
+    state,
+    filter,
+    spec,
+    confirmed,
+    started_at,
+    ((op_kind = ANY (ARRAY['cancel'::text, 'erase'::text])) AND (max_jobs IS NULL) AND (trial IS NULL) AND ((approval ->> 'state'::text) IS DISTINCT FROM 'requested'::text) AND ((not_before > clock_timestamp()) IS NOT TRUE)) AS is_decided
+   FROM awa.batch_operations
+  WHERE ((state = ANY (ARRAY['pending'::text, 'scanning'::text, 'running'::text, 'paused'::text])) AND (awa.kind_is(op_kind, 'cancels'::text) OR (op_kind = 'erase'::text) OR ((undo_of IS NOT NULL) AND awa.holds_by_default(op_kind, spec, undo_of, NULL::bigint))));
 CREATE VIEW awa.stored_lane_jobs AS
  SELECT job_id,
     kind,
@@ -2923,6 +2938,8 @@ CREATE INDEX rule_jobs_job_id_idx ON awa.rule_jobs USING btree (job_id);
 CREATE INDEX rule_jobs_unevaluated ON awa.rule_jobs USING btree (rule_id, at) WHERE (problem = 'unevaluated'::text);
 CREATE INDEX rule_starts_by_value ON awa.rule_starts USING btree (rule_id, value_key, at, total);
 CREATE INDEX rule_tallies_rule_id_is_merged_at_idx ON awa.rule_tallies USING btree (rule_id, is_merged, at);
+CREATE INDEX rules_by_term_hash ON awa.rules USING gin (term_hashes) WITH (fastupdate=off) WHERE (term_hashes IS NOT NULL);
+CREATE INDEX rules_by_term_name ON awa.rules USING btree (term_name) WHERE (ended_at IS NULL);
 CREATE INDEX rules_created_at_id_idx ON awa.rules USING btree (created_at, id) WHERE (ended_at IS NULL);
 CREATE INDEX rules_created_at_id_idx1 ON awa.rules USING btree (created_at DESC, id DESC);
 CREATE INDEX rules_ended_at_idx ON awa.rules USING btree (ended_at) WHERE (ended_at IS NOT NULL);
@@ -2962,6 +2979,7 @@ CREATE TRIGGER begin_hold AFTER INSERT ON awa.batch_operations FOR EACH ROW WHEN
 CREATE TRIGGER begin_unmarked BEFORE INSERT ON awa.batch_operations FOR EACH ROW WHEN ((new.to_erase AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER begin_unmarked BEFORE INSERT ON awa.rules FOR EACH ROW WHEN ((new.to_erase AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER check_rule BEFORE INSERT OR UPDATE OF spec, filter, expires_at ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.check_rule();
+CREATE TRIGGER choose_term BEFORE INSERT OR UPDATE OF filter, job_ids, ended_at ON awa.rules FOR EACH ROW WHEN ((new.guards_up_to IS NOT NULL)) EXECUTE FUNCTION awa.choose_term();
 CREATE TRIGGER declared_filter BEFORE UPDATE OF filter ON awa.rules FOR EACH ROW WHEN ((NOT awa.may_follow_filter(new.*))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER end_hold AFTER UPDATE OF state ON awa.batch_operations FOR EACH ROW WHEN ((new.hold_jobs AND (new.state = ANY (ARRAY['cancelling'::text, 'completed'::text, 'cancelled'::text, 'failed'::text])))) EXECUTE FUNCTION awa.guard_operation();
 CREATE TRIGGER end_once BEFORE UPDATE OF state, started_at, finalized_at, retention_until, total_matched, processed, skipped, errored ON awa.batch_operations FOR EACH ROW WHEN (((old.finalized_at IS NOT NULL) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();

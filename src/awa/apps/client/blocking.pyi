@@ -14,7 +14,8 @@ from awa.apps.client.tasks import Function, TaskDecorator
 from awa.apps.client.workflows import WorkflowDecorator
 from awa.batch.client.bulk.methods import Bulk
 from awa.batch.client.submitting import Filter
-from awa.batch.operation import APPROVAL_EXPIRY_S, OperationOptions, Rate, SubmitOptions
+from awa.batch.operation import APPROVAL_EXPIRY_S, Rate
+from awa.batch.request.options import OperationOptions, SubmitOptions
 from awa.batch.rows import BulkPreview, Hold, Item, Operation, Preview, Unmatched
 from awa.callbacks.service import Callback, CallbackResult
 from awa.core.checks import APP_DEFAULT, PAGE_DEFAULT_ROWS
@@ -545,19 +546,7 @@ class Client:
 
         Args:
             operation_id: The operation's ID, or a unique prefix of at least four characters.
-            **options: How the operation runs. `submit_batch_operation` explains each option in
-                full.
-
-                - `plan_token`: The token of a preview, which limits the operation to its jobs.
-                - `reason`: Why you make this change, for the timeline.
-                - `idempotency_key`: A text that makes it safe to repeat the call.
-                - `max_rows_per_second`: The maximum number of jobs to process per second.
-                - `max_jobs`: The maximum number of jobs to select.
-                - `not_before`: The earliest time to start, with a time zone.
-                - `hold_jobs`: Keep the jobs from starting until the operation reaches them. By
-                  default, the kind decides.
-                - `trial`: Try the change on a sample first, such as `{"jobs": 50}`.
-                - `priority`: The priority of the operation itself, from 1 (first) to 4 (last).
+            **options: The options of `submit_batch_operation`.
 
         Returns:
             The new operation, whose `continues` is the ID of the earlier operation.
@@ -1472,18 +1461,7 @@ class Client:
             filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
                 `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
             allow_all: Confirm that a missing or empty filter is meant to select every job.
-            **options: How the operation runs. `submit_batch_operation` explains each option in
-                full.
-
-                - `plan_token`: The token of a preview, which limits the operation to its jobs.
-                - `reason`: Why you make this change, for the timeline.
-                - `idempotency_key`: A text that makes it safe to repeat the call.
-                - `max_rows_per_second`: The maximum number of jobs to process per second.
-                - `max_jobs`: The maximum number of jobs to select.
-                - `not_before`: The earliest time to start, with a time zone.
-                - `hold_jobs`: Keep the jobs from starting until the operation reaches them. By
-                  default, the kind decides.
-                - `trial`: Try the change on a sample first, such as `{"jobs": 50}`.
+            **options: The options of `submit_batch_operation`, except its `priority`.
 
         Returns:
             The new operation. Pass its `id` to `wait_batch_operation`. Its `warnings`, if present,
@@ -2493,18 +2471,7 @@ class Client:
             filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
                 `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
             allow_all: Confirm that a missing or empty filter is meant to select every job.
-            **options: How the operation runs. `submit_batch_operation` explains each option in
-                full.
-
-                - `plan_token`: The token of a preview, which limits the operation to its jobs.
-                - `reason`: Why you make this change, for the timeline.
-                - `idempotency_key`: A text that makes it safe to repeat the call.
-                - `max_rows_per_second`: The maximum number of jobs to process per second.
-                - `max_jobs`: The maximum number of jobs to select.
-                - `not_before`: The earliest time to start, with a time zone.
-                - `hold_jobs`: Keep the jobs from starting until the operation reaches them. By
-                  default, the kind decides.
-                - `trial`: Try the change on a sample first, such as `{"jobs": 50}`.
+            **options: The options of `submit_batch_operation`, except its `priority`.
 
         Returns:
             The new operation. Pass its `id` to `wait_batch_operation`. Its `warnings`, if present,
@@ -3031,19 +2998,7 @@ class Client:
                 their current values, so after a move, `queue` means the new queue.
             also_ran: For a move, also move back the jobs that have run since and are waiting again,
                 for example for a retry.
-            **options: How the operation runs. `submit_batch_operation` explains each option in
-                full.
-
-                - `plan_token`: The token of a preview, which limits the operation to its jobs.
-                - `reason`: Why you make this change, for the timeline.
-                - `idempotency_key`: A text that makes it safe to repeat the call.
-                - `max_rows_per_second`: The maximum number of jobs to process per second.
-                - `max_jobs`: The maximum number of jobs to select.
-                - `not_before`: The earliest time to start, with a time zone.
-                - `hold_jobs`: Keep the jobs from starting until the operation reaches them. By
-                  default, the kind decides.
-                - `trial`: Try the change on a sample first, such as `{"jobs": 50}`.
-                - `priority`: The priority of the operation itself, from 1 (first) to 4 (last).
+            **options: The options of `submit_batch_operation`.
 
         Returns:
             The new operation, whose `undo_of` is the ID of the original. Pass its `id` to
