@@ -156,6 +156,68 @@ async def test_exclusion_is_accepted_unless_a_similar_name_is_selected(client, c
         await conn.execute(f"SELECT {call}", [as_json(search)])
 
 
+@pytest.fixture
+async def tenants(client):
+    for tenant in ("globex", "initech", "tenant:41"):
+        await client.insert(
+            {"to": {"tenant": tenant}, "owner": tenant, "password": f"{tenant}-secret"},
+            kind="export",
+            tags=[tenant],
+            metadata={"tenant": tenant, "_awa_context": {"tenant": tenant}},
+            concurrency_key=tenant,
+        )
+    await client.insert({"owner": "umbrella"}, kind="import", tags=["umbrella"])
+
+
+TERMS = ["tag:", "key:", "arg:to.tenant=", "meta:tenant=", "context:tenant="]
+
+
+@pytest.mark.usefixtures("tenants")
+async def test_misspelt_value_is_refused_in_every_field(client, conn):
+    corrections = {f"-{term}initech,glboex": f"kind:export -{term}initech,globex" for term in TERMS}
+    corrections['-args:{"owner":"Globex"}'] = "-arg:owner=globex instead"
+    for typo, corrected in corrections.items():
+        search = f"kind:export {typo}"
+        with pytest.raises(ValidationError) as refused:
+            await client.bulk.cancel(search)
+        assert f"write {corrected};" in refused.value.message
+        with pytest.raises(ValidationError, match="never seen"):
+            await client.create_rule("cancel", {}, search)
+        for call in SQL_CALLS:
+            with pytest.raises(psycopg.errors.InvalidParameterValue, match="never seen"):
+                await conn.execute(f"SELECT {call}", [as_json(search)])
+    assert await (await conn.execute(CHANGES)).fetchone() == (0,)
+
+
+@pytest.mark.usefixtures("tenants")
+async def test_value_is_accepted_if_it_is_numbered_known_or_like_no_selected_one(client, conn):
+    await client.insert({"owner": "globe"}, kind="import", tags=["globe"])
+    searches = [f"-{term}tenant:42" for term in TERMS]
+    searches += ["-tag:globe", "-arg:owner=globe", "-tag:umbrela", "-tag:initech,inittech"]
+    for search in (f"kind:export {term}" for term in searches):
+        await client.bulk.cancel(search, preview=True)
+        await conn.execute("SELECT awa.refuse_misspelt_exclusion(%s)", [as_json(search)])
+
+
+async def test_misspelt_reason_of_dead_letters_is_refused(client, world):
+    await world.conn.execute("INSERT INTO awa.queue_meta (queue, dlq_enabled) VALUES ('q', true)")
+    await world.enqueue(queue="q")
+    await world.finish(await world.claim(queue="q"), "failed", error={"error": "no"})
+    (reason,) = await world.fetch("SELECT reason FROM awa.dlq_entries")
+    with pytest.raises(ValidationError, match=f"-dlq:{reason};"):
+        await client.bulk.purge_dlq(f"queue:q -dlq:{reason.upper()}")
+
+
+@pytest.mark.usefixtures("tenants")
+async def test_refusal_of_a_misspelt_secret_shows_neither_value(client, conn):
+    search = "kind:export -arg:password=globex-secert"
+    with pytest.raises(ValidationError, match="never seen") as refused:
+        await client.bulk.cancel(search)
+    with pytest.raises(psycopg.errors.InvalidParameterValue) as in_sql:
+        await conn.execute(f"SELECT {SQL_CALLS[0]}", [as_json(search)])
+    assert "globex" not in f"{refused.value} {in_sql.value}"
+
+
 WORKER = """INSERT INTO awa.runtimes (id, host, pid, version, roles, kinds)
             VALUES (gen_random_uuid(), 'h', 1, '', '{worker}', %s)"""
 
@@ -248,6 +310,9 @@ async def test_checks_in_sql_keep_no_lock_on_the_jobs(conn):
         ("send_invoice", "send_notice", False),
         ("mail_eu", "mail_us", False),
         ("shard1", "shard2", False),
+        ("tenant:41", "tenant:42", False),
+        ("build-1.0.5", "build-1.5.0", False),
+        ("5", "1.5", False),
         ("report_v2", "report", False),
         ("import", "export", False),
     ],

@@ -1,4 +1,4 @@
-"""Refuse a change whose excluded kind or queue is probably misspelt, such as `-kind:pasword`.
+"""Refuse a change whose exclusion is probably misspelt, such as `-kind:pasword` or `-tag:VIP`.
 
 The change would reach the jobs that the term was to spare. A name is refused only if no database
 has seen it, and the filter selects a similar one. If that can't be established in time, or a
@@ -15,22 +15,35 @@ from awa.core.db.reading import bounded
 from awa.core.db.run import Connection
 from awa.core.errors import TooSlow, ValidationError, invalid_field
 from awa.core.fleet.gather import Databases, gather
+from awa.core.query.access import refuse_hidden_fields
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.suspects import relation_for
+from awa.core.query.paths import FIELD_OF_SOURCE
+from awa.core.query.redaction import copies
 from awa.core.query.redaction.logged import mask_for_logs
 from awa.core.query.redaction.stored_filters import masked_filter
 from awa.core.query.searching.search_text import write
-from awa.core.query.searching.search_words import word
 from awa.core.query.sql import compile_filter
 
 CHECK_MAX_MS: Final = 5_000
 SHOWN_MAX_CHARS: Final = 300
 _NAME_FIELDS: Final = frozenset({"kind", "kinds", "kind_prefix", "queue", "queues"})
+# The fields for one name and for several, by the nouns of `misspelt_names.sql` that have no path.
+_FIELDS: Final = {
+    "kind": ("kind", "kinds"),
+    "queue": ("queue", "queues"),
+    "key": ("concurrency_key", "concurrency_keys"),
+    "release": ("release",),
+    "dlq": ("dlq_reason",),
+    "awaits": ("awaits",),
+}
+_NOUNS_IN_WORDS: Final = {"dlq": "reason", "awaits": "signal"}
 
 
-class _Name(NamedTuple):
+class _Typo(NamedTuple):
     noun: str
-    name: str
+    typed: str
+    meant: str
 
 
 async def refuse(
@@ -38,48 +51,71 @@ async def refuse(
 ) -> None:
     """Raise ValidationError for a misspelt exclusion.
 
-    A rule also selects later jobs, so a similar name that has no job yet counts for it.
+    A rule also selects later jobs, so a similar kind or queue that has no job yet counts for it.
     """
-    if not job_filter.only(_NAME_FIELDS).exclude:
+    if not (job_filter.exclude or job_filter.tags_none):
         return
+    refuse_hidden_fields(job_filter)
     unseen = await gather(target, partial(_unseen, job_filter))
     if unseen.errors:
         return
-    for typed in sorted(set.intersection(*unseen.results.values())):
-        similar = await gather(target, partial(_selected_instead, job_filter, typed, is_rule))
-        if meant := next(filter(None, similar.results.values()), None):
-            raise _refusal(job_filter, typed, meant, is_rule=is_rule)
+    everywhere = sorted(set.intersection(*unseen.results.values()))
+    for noun in dict(everywhere):
+        typed = [name for its_noun, name in everywhere if its_noun == noun]
+        typos = await gather(target, partial(_selected_instead, job_filter, noun, typed, is_rule))
+        if typo := next(filter(None, typos.results.values()), None):
+            raise _refusal(job_filter, typo, is_rule=is_rule)
 
 
-async def _unseen(job_filter: JobFilter, _: str, conn: Connection) -> set[_Name]:
+async def _unseen(job_filter: JobFilter, _: str, conn: Connection) -> set[tuple[str, str]]:
+    fields = job_filter.to_json()
+    params = {"filter": Jsonb({name: fields.get(name) for name in ("exclude", "tags_none")})}
     try:
         async with bounded(conn, "checking the exclusions", "try again", max_ms=CHECK_MAX_MS):
-            rows = await run.rows(conn, "advising/unseen_exclusions", _names_of(job_filter))
+            rows = await run.rows(conn, "advising/unseen_exclusions", params)
     except TooSlow:
         return set()
-    return {_Name(**row) for row in rows}
+    return {(row["noun"], row["name"]) for row in rows}
 
 
 async def _selected_instead(
-    job_filter: JobFilter, typed: _Name, is_rule: bool, _: str, conn: Connection
-) -> str | None:
+    job_filter: JobFilter, noun: str, typed: list[str], is_rule: bool, _: str, conn: Connection
+) -> _Typo | None:
     """Return a similar name that the filter selects in one database."""
-    params = _names_of(job_filter) | typed._asdict()
     try:
         async with bounded(conn, "checking the exclusions", "try again", max_ms=CHECK_MAX_MS):
-            for row in await run.rows(conn, "advising/similar_names", params):
-                named = {typed.noun: row["name"]}
-                if await _has_job(conn, job_filter.model_copy(update=named)):
-                    return str(row["name"])
-                if is_rule and not await _has_job(conn, JobFilter.parse(named)):
-                    return str(row["name"])
+            if noun in _NAME_FIELDS:
+                return await _similar_name(conn, job_filter, noun, typed, is_rule=is_rule)
+            return await _similar_value(conn, job_filter, noun, typed)
     except TooSlow:
         return None
+
+
+async def _similar_name(
+    conn: Connection, job_filter: JobFilter, noun: str, typed: list[str], *, is_rule: bool
+) -> _Typo | None:
+    params = {"filter": Jsonb(job_filter.only(_NAME_FIELDS).to_json()), "noun": noun}
+    for name in typed:
+        for row in await run.rows(conn, "advising/similar_names", params | {"name": name}):
+            named = {noun: row["name"]}
+            if await _has_job(conn, job_filter.model_copy(update=named)):
+                return _Typo(noun, name, row["name"])
+            if is_rule and not await _has_job(conn, JobFilter.parse(named)):
+                return _Typo(noun, name, row["name"])
     return None
 
 
-def _names_of(job_filter: JobFilter) -> dict[str, Any]:
-    return {"filter": Jsonb(job_filter.only(_NAME_FIELDS).to_json())}
+async def _similar_value(
+    conn: Connection, job_filter: JobFilter, noun: str, typed: list[str]
+) -> _Typo | None:
+    """Return a similar value of a selected job, unless it repeats one of the job's secrets."""
+    predicate = compile_filter(job_filter)
+    jobs = relation_for(job_filter)
+    statement = run.statement("advising/similar_values").format(jobs=jobs, filter=predicate.sql)
+    rows = await run.rows_of(conn, statement, predicate.params | {"noun": noun, "typed": typed})
+    shown = await copies.suggestible(conn, rows)
+    typos = (_Typo(noun, row["typed"], row["name"]) for row in rows)
+    return next((typo for typo in typos if typo.meant in shown or not _term(typo)), None)
 
 
 async def _has_job(conn: Connection, job_filter: JobFilter) -> bool:
@@ -89,31 +125,72 @@ async def _has_job(conn: Connection, job_filter: JobFilter) -> bool:
     return bool(await run.rows_of(conn, statement, predicate.params))
 
 
-def _refusal(job_filter: JobFilter, typed: _Name, meant: str, *, is_rule: bool) -> ValidationError:
-    noun, name = typed
-    corrected = _search_with(job_filter, typed, meant) or f"-{word(noun, meant)} instead"
-    dropped = _search_with(job_filter, typed, None)
-    including = f"write {dropped}" if dropped else f"remove {name!r} from the search"
+def _refusal(job_filter: JobFilter, typo: _Typo, *, is_rule: bool) -> ValidationError:
+    if not (term := _term(typo)):
+        return invalid_field(
+            "filter",
+            f"Awa has never seen the hidden value that is excluded for {typo.noun}, but the search "
+            "selects a similar one; to spare those jobs, correct the value; to include them, "
+            "remove it from the search",
+        )
+    noun = "value" if ":" in typo.noun else _NOUNS_IN_WORDS.get(typo.noun, typo.noun)
+    corrected = _search_with(job_filter, typo, [typo.meant]) or f"{term} instead"
+    dropped = _search_with(job_filter, typo, [])
+    including = f"write {dropped}" if dropped else f"remove {typo.typed!r} from the search"
     message = (
-        f"Awa has never seen the excluded {noun} {name!r}, but the search selects the similar "
-        f"{meant!r}; to spare those jobs, write {corrected}; to include them, {including}"
+        f"Awa has never seen the excluded {noun} {typo.typed!r}, but the search selects the "
+        f"similar {typo.meant!r}; to spare those jobs, write {corrected}; to include them, "
+        f"{including}"
     )
-    for_new_name = f"if {name!r} is new, first start its worker, or enqueue one of its jobs"
+    start_worker = "start its worker, or " if typo.noun in _NAME_FIELDS else ""
+    for_new_name = f"if {typo.typed!r} is new, first {start_worker}enqueue one of its jobs"
     return invalid_field("filter", message, hint=for_new_name if is_rule else None)
 
 
-def _search_with(job_filter: JobFilter, typed: _Name, replacement: str | None) -> str:
+def _term(typo: _Typo) -> str:
+    """Return the term that excludes the value that was meant. Empty if that value is hidden."""
+    if typo.noun == "tag":
+        return _shown({"tags_none": [typo.meant]})
+    return _shown({"exclude": [_exclusion(typo.noun, [typo.meant])]})
+
+
+def _exclusion(noun: str, names: list[Any]) -> dict[str, Any]:
+    source, _, path = noun.partition(":")
+    if path:
+        return {FIELD_OF_SOURCE[source]: {"path": path, "values": names}}
+    return {_FIELDS[noun][0]: names[0]} if len(names) == 1 else {_FIELDS[noun][1]: names}
+
+
+def _names_in(part: dict[str, Any], noun: str) -> list[Any]:
+    """Return what an exclusion lists for a noun. The reverse of `_exclusion`."""
+    source, _, path = noun.partition(":")
+    if path:
+        listed = part.get(FIELD_OF_SOURCE[source], {})
+        return listed.get("values", []) if listed.get("path") == path else []
+    names = next((part[field] for field in _FIELDS.get(noun, ()) if field in part), [])
+    return [names] if isinstance(names, str) else names
+
+
+def _search_with(job_filter: JobFilter, typo: _Typo, replacement: list[str]) -> str:
     """Return the search with another excluded name or none. Empty if it can't be shown."""
-    noun, name = typed
-    fields = job_filter.to_json()
-    if masked_filter(fields, mask_for_logs()) != fields:
-        return ""
-    exclusions = []
-    for part in fields.pop("exclude"):
-        names = [part[noun]] if noun in part else part.get(f"{noun}s", ())
-        if name not in names:
-            exclusions.append(part)
-        elif kept := list(filter(None, (replacement if one == name else one for one in names))):
-            exclusions.append({noun: kept[0]} if len(kept) == 1 else {f"{noun}s": kept})
-    text = write(fields | {"exclude": exclusions} if exclusions else fields)
+
+    def replaced(names: list[Any]) -> list[Any]:
+        return [new for name in names for new in (replacement if name == typo.typed else [name])]
+
+    given = job_filter.to_json()
+    fields = given | {"exclude": []}
+    if typo.noun == "tag":
+        fields["tags_none"] = replaced(given["tags_none"])
+    for part in given.get("exclude", ()):
+        if typo.typed not in (names := _names_in(part, typo.noun)):
+            fields["exclude"].append(part)
+        elif kept := replaced(names):
+            fields["exclude"].append(_exclusion(typo.noun, kept))
+    fields = {name: value for name, value in fields.items() if value != [] or name == "ids"}
+    text = "" if fields == given else _shown(fields)  # `args:` has no list of names to correct
     return text if len(text) <= SHOWN_MAX_CHARS else ""
+
+
+def _shown(fields: dict[str, Any]) -> str:
+    """Return a filter as a search. Empty if it has a hidden value."""
+    return write(fields) if masked_filter(fields, mask_for_logs()) == fields else ""

@@ -1,5 +1,5 @@
 -- name: unseen_exclusions
--- Returns some kinds and queues that a filter excludes, and that this database has never seen.
+-- Returns some names and values that a filter excludes, and that this database has never seen.
 -- bound: the whole store for each of them; the caller sets a time limit
 -- params: filter
 SELECT noun, name FROM awa.unseen_exclusions(%(filter)s)
@@ -14,3 +14,12 @@ SELECT meant AS name
        awa.allows_labels(%(filter)s, CASE %(noun)s::text WHEN 'kind' THEN meant END,
                          CASE %(noun)s::text WHEN 'queue' THEN meant END, NULL, NULL) is_allowed
  WHERE is_allowed
+
+
+-- name: similar_values
+-- Returns the values of selected jobs that are similar to the typed ones, each with one of its jobs.
+-- bound: the whole store; the caller sets a time limit
+-- params: noun, typed, and the parameters of the filter
+SELECT meant.typed, meant.name, selected.id AS job_id
+  FROM awa.similar_values(%(noun)s, %(typed)s) meant
+ CROSS JOIN LATERAL (SELECT j.id FROM {jobs} j WHERE j.id <@ meant.ids AND {filter} LIMIT 1) selected

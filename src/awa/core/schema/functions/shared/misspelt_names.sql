@@ -1,5 +1,8 @@
--- Finds an excluded kind or queue that is probably misspelt, so that a change would reach the jobs
+-- Finds an excluded name or value that is probably misspelt, so that a change would reach the jobs
 -- that it was to spare. core/query/advising/misspelt.py checks the changes of other interfaces.
+--
+-- A *noun* says what is excluded, as a search does: kind, queue, tag, key, release, dlq, awaits,
+-- arg:PATH, context:PATH or meta:PATH. Kinds and queues are also known before they have jobs.
 
 -- Returns the kinds and queues of all workers, schedules, statistics and jobs, with repetitions.
 -- bound: the whole store, because kinds have no index; the small tables come first
@@ -27,6 +30,11 @@ LANGUAGE sql IMMUTABLE BEGIN ATOMIC
         '[0-9]+|[^0-9[:punct:][:space:]]+', 'g') word);
 END;
 
+-- Returns the digits of a name, in their order.
+CREATE OR REPLACE FUNCTION awa.name_digits(p_name text) RETURNS text
+LANGUAGE sql IMMUTABLE
+    RETURN regexp_replace(p_name, '[^0-9]+', '', 'g');
+
 -- Returns a text without up to one of its letters, or up to two if it is long. Two texts that
 -- differ by so many typing errors have a result in common.
 CREATE OR REPLACE FUNCTION awa.without_letters(p_text text) RETURNS SETOF text
@@ -39,7 +47,7 @@ END;
 
 -- Returns whether somebody who typed a name may have meant another one. They may differ in case,
 -- punctuation, the order of words, a leading module, and a typing error. Short words and numbers
--- tell the members of a family apart, as in mail_eu and mail_us, so they must be the same.
+-- tell the members of a family apart, as in mail_eu and tenant:41, so they must be the same.
 CREATE OR REPLACE FUNCTION awa.is_similar_name(p_typed text, p_name text) RETURNS boolean
 LANGUAGE sql IMMUTABLE BEGIN ATOMIC
     SELECT EXISTS (
@@ -51,6 +59,8 @@ LANGUAGE sql IMMUTABLE BEGIN ATOMIC
                     LATERAL (SELECT coalesce(string_agg(word, ''), '') FROM unnest(meant) word
                               WHERE word <> ALL (typed)) only_meant(letters)
          WHERE right('.' || p_name, length(ending.name) + 1) = '.' || ending.name
+           AND p_typed ~ '[^0-9[:punct:][:space:]]'
+           AND awa.name_digits(p_typed) = awa.name_digits(ending.name)
            AND (only_typed.letters = only_meant.letters
                 OR greatest(length(only_typed.letters), length(only_meant.letters)) >= 4
                    AND translate(only_typed.letters, 'abcdefghijklmnopqrstuvwxyz', '')
@@ -79,18 +89,105 @@ LANGUAGE sql IMMUTABLE BEGIN ATOMIC
            IS NOT FALSE;
 END;
 
--- Returns the first ten of the kinds and queues that a filter excludes and Awa has never seen.
--- bound: the whole store for each of them; other names end the search at their first occurrence
+-- Returns the values that jobs have for a noun other than kind and queue. It is inlined.
+-- bound: the whole store
+CREATE OR REPLACE FUNCTION awa.stored_values(p_noun text) RETURNS TABLE (job_id bigint, name text)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT job.job_id, unnest(CASE split_part(p_noun, ':', 1)
+               WHEN 'tag' THEN job.tags
+               WHEN 'key' THEN ARRAY[job.concurrency_key]
+               WHEN 'awaits' THEN ARRAY(SELECT signal #>> '{}' FROM jsonb_path_query(
+                   job.metadata, '$._awa_awaits.signals[*]') signal)
+               WHEN 'arg' THEN CASE WHEN awa.args_are_small(job.args)
+                                    THEN ARRAY[awa.listed_key(job.args, substr(p_noun, 5))] END
+               ELSE ARRAY[awa.metadata_key(job.metadata, awa.metadata_path(p_noun))] END)
+      FROM (SELECT job_id, tags, concurrency_key, metadata, args FROM awa.deferred_jobs
+            UNION ALL SELECT job_id, tags, concurrency_key, metadata, args FROM awa.finished_jobs
+            UNION ALL SELECT job_id, tags, concurrency_key, metadata, args FROM awa.ready_entries) job
+     WHERE p_noun NOT IN ('dlq', 'release')
+    UNION ALL
+    SELECT letter.job_id, letter.reason FROM awa.dlq_entries letter WHERE p_noun = 'dlq'
+    UNION ALL
+    SELECT attempt.job_id, worker.release
+      FROM (SELECT job_id, runtime_id FROM awa.job_claims
+            UNION ALL SELECT job_id, runtime_id FROM awa.finished_jobs) attempt
+      JOIN awa.known_runtimes worker ON worker.id = attempt.runtime_id
+     WHERE p_noun = 'release';
+END;
+
+-- Returns the texts that a filter excludes. It leaves out a path whose dots must mean nesting,
+-- because awa.stored_values could read a hidden value for it.
+CREATE OR REPLACE FUNCTION awa.excluded_names(p_filter jsonb) RETURNS TABLE (noun text, name text)
+LANGUAGE sql IMMUTABLE BEGIN ATOMIC
+    SELECT DISTINCT term.noun, typed #>> '{}'
+      FROM (SELECT 'tag', p_filter -> 'tags_none'
+            UNION ALL
+            SELECT field.noun || coalesce(':' || (excluded -> field.name ->> 'path'), ''),
+                   coalesce(excluded -> field.name -> 'values', excluded -> field.name)
+              FROM jsonb_path_query(p_filter, '$.exclude[*]') excluded,
+                   (VALUES ('kind', 'kind'), ('kinds', 'kind'), ('queue', 'queue'),
+                           ('queues', 'queue'), ('concurrency_key', 'key'),
+                           ('concurrency_keys', 'key'), ('release', 'release'),
+                           ('dlq_reason', 'dlq'), ('awaits', 'awaits'), ('args_in', 'arg'),
+                           ('context_in', 'context'), ('metadata_in', 'meta')) field(name, noun)
+             WHERE excluded -> field.name -> '_awa_nested' IS NULL
+            UNION ALL
+            SELECT 'arg:' || (argument ->> 'key'), argument -> 'value'
+              FROM jsonb_path_query(p_filter, '$.exclude[*].args_contains.keyvalue()', silent => true)
+                   argument
+             WHERE jsonb_typeof(argument -> 'value') = 'string'
+               AND strpos(argument ->> 'key', '.') = 0) term(noun, names),
+           jsonb_path_query(term.names, '$[*] ? (@.type() == "string")') typed;
+END;
+
+-- Returns the names that a filter excludes and Awa has never seen: ten kinds and queues, and 25
+-- values of each other noun. Numbers are left out, because they are never misspelt.
+-- bound: the whole store for each such kind, queue and other noun; otherwise, the search ends when
+--        it has seen the names
 CREATE OR REPLACE FUNCTION awa.unseen_exclusions(p_filter jsonb)
 RETURNS TABLE (noun text, name text)
-LANGUAGE sql STABLE BEGIN ATOMIC
-    SELECT rtrim(field, 's'), typed #>> '{}'
-      FROM unnest('{kind,kinds,queue,queues}'::text[]) field,
-           jsonb_path_query(p_filter, '$.exclude[*]') excluded,
-           jsonb_path_query(excluded -> field, '$[*]') typed
-     WHERE NOT EXISTS (SELECT FROM awa.seen_names() seen
-                        WHERE seen.noun = rtrim(field, 's') AND seen.name = typed #>> '{}' OFFSET 0)
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_custom_plan AS $$
+DECLARE
+    unseen text[];
+BEGIN
+    RETURN QUERY
+    SELECT typed.* FROM awa.excluded_names(p_filter) typed
+     WHERE typed.noun IN ('kind', 'queue')
+       AND NOT EXISTS (SELECT FROM awa.seen_names() seen
+                        WHERE seen.noun = typed.noun AND seen.name = typed.name OFFSET 0)
      LIMIT 10;
+    FOR noun, unseen IN
+        SELECT typed.noun, array_agg(typed.name ORDER BY typed.name)
+          FROM awa.excluded_names(p_filter) typed
+         WHERE typed.noun NOT IN ('kind', 'queue') AND typed.name ~ '[^0-9[:punct:][:space:]]'
+         GROUP BY typed.noun
+    LOOP
+        FOR name IN SELECT seen.name FROM awa.stored_values(noun) seen WHERE seen.name = ANY (unseen)
+        LOOP
+            unseen := array_remove(unseen, name);
+            EXIT WHEN unseen = '{}';
+        END LOOP;
+        RETURN QUERY SELECT noun, unnest(unseen[:25]);
+    END LOOP;
+END $$;
+
+-- Returns the values of jobs that somebody who typed some others may have meant, with these jobs.
+-- bound: the whole store
+-- Jobs can have millions of values, so only the 1,000 with the most similar letters are compared.
+CREATE OR REPLACE FUNCTION awa.similar_values(p_noun text, p_typed text[])
+RETURNS TABLE (typed text, name text, ids int8multirange)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT pair.*
+      FROM (SELECT typed, known.name, known.ids
+              FROM (SELECT seen.name, range_agg(int8range(seen.job_id, seen.job_id + 1)) AS ids
+                      FROM awa.stored_values(p_noun) seen
+                     WHERE length(seen.name) <= 200 GROUP BY seen.name) known
+              JOIN unnest(p_typed) typed ON awa.name_digits(typed) = awa.name_digits(known.name)
+             ORDER BY abs(length(typed) - length(known.name))
+                      + length(translate(lower(known.name), lower(typed), ''))
+                      + length(translate(lower(typed), lower(known.name), '')), typed, known.name
+             LIMIT 1000) pair
+     WHERE awa.is_similar_name(pair.typed, pair.name);
 END;
 
 -- Returns the kinds or the queues that somebody who typed a name may have meant.
@@ -109,26 +206,63 @@ END;
 CREATE OR REPLACE FUNCTION awa.refuse_misspelt_exclusion(p_filter jsonb) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    suspect record;
+    unseen record;
 BEGIN
-    IF NOT p_filter ? 'exclude' THEN RETURN; END IF;
+    IF NOT p_filter ?| '{exclude,tags_none}' THEN RETURN; END IF;
     PERFORM awa.begin_ring_read();
-    FOR suspect IN SELECT unseen.noun, unseen.name, meant
-                     FROM awa.unseen_exclusions(p_filter) unseen,
-                          awa.similar_names(unseen.noun, unseen.name) meant LOOP
-        CONTINUE WHEN NOT EXISTS (
-            SELECT FROM awa.jobs job,
-                        awa.allows_labels(p_filter, job.kind, job.queue, job.priority, job.tags) ok
-             WHERE CASE suspect.noun WHEN 'kind' THEN job.kind ELSE job.queue END = suspect.meant
-               AND ok);
-        RAISE EXCEPTION 'Awa has never seen the excluded % %, but the filter selects the similar %',
-            suspect.noun, quote_literal(suspect.name), quote_literal(suspect.meant)
-            USING ERRCODE = '22023', COLUMN = 'filter', HINT = format(
-                'To spare those jobs, exclude %s instead. To include them, remove the exclusion.',
-                json_build_object(suspect.noun, suspect.meant));
+    FOR unseen IN SELECT typed.noun, array_agg(typed.name) AS names
+                    FROM awa.unseen_exclusions(p_filter) typed GROUP BY typed.noun LOOP
+        IF unseen.noun IN ('kind', 'queue') THEN
+            PERFORM awa.refuse_similar_name(p_filter, unseen.noun, unnest(unseen.names));
+        ELSE
+            PERFORM awa.refuse_similar_value(p_filter, unseen.noun, unseen.names);
+        END IF;
     END LOOP;
     -- Rolling the block back releases its locks.
     RAISE EXCEPTION 'release the locks' USING ERRCODE = 'AW003';
 EXCEPTION WHEN SQLSTATE 'AW003' THEN
     RETURN;
+END $$;
+
+-- Raises an error if a filter allows a job whose kind or queue is similar to an unseen one.
+CREATE OR REPLACE FUNCTION awa.refuse_similar_name(p_filter jsonb, p_noun text, p_typed text)
+RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    meant text;
+BEGIN
+    FOR meant IN SELECT * FROM awa.similar_names(p_noun, p_typed) LOOP
+        CONTINUE WHEN NOT EXISTS (
+            SELECT FROM awa.jobs job,
+                        awa.allows_labels(p_filter, job.kind, job.queue, job.priority, job.tags) ok
+             WHERE CASE p_noun WHEN 'kind' THEN job.kind ELSE job.queue END = meant AND ok);
+        RAISE EXCEPTION 'Awa has never seen the excluded % %, but the filter selects the similar %',
+            p_noun, quote_literal(p_typed), quote_literal(meant)
+            USING ERRCODE = '22023', COLUMN = 'filter', HINT = format(
+                'To spare those jobs, exclude %s instead. To include them, remove the exclusion.',
+                json_build_object(p_noun, meant));
+    END LOOP;
+END $$;
+
+-- The same for the unseen values of another noun. They may be secret, so the error names the job.
+CREATE OR REPLACE FUNCTION awa.refuse_similar_value(p_filter jsonb, p_noun text, p_typed text[])
+RETURNS void
+LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_custom_plan AS $$
+DECLARE
+    ids constant int8multirange := (
+        SELECT range_agg(meant.ids) FROM awa.similar_values(p_noun, p_typed) meant
+         WHERE (p_noun, meant.name) NOT IN (SELECT * FROM awa.excluded_names(p_filter)));
+    selected_id bigint;
+BEGIN
+    IF ids IS NULL THEN RETURN; END IF;
+    SELECT job.id INTO selected_id
+      FROM awa.jobs job, awa.allows_labels(p_filter, job.kind, job.queue, job.priority, job.tags) ok
+     WHERE job.id <@ ids AND ok LIMIT 1;
+    IF FOUND THEN
+        RAISE EXCEPTION 'Awa has never seen a value that the filter excludes for %, but it selects '
+            'job %, which has a similar one', p_noun, selected_id
+            USING ERRCODE = '22023', COLUMN = 'filter', HINT =
+                'To spare such jobs, exclude their value instead. To include them, remove the '
+                'exclusion.';
+    END IF;
 END $$;
