@@ -99,6 +99,11 @@ def _result_text(response: service.CallbackResult) -> str:
                 f"Job {response['job_id']} continues to wait until "
                 f"{with_zone(response['expires_at'])}."
             )
+        case "recorded" if response["state"] == "cancelled":
+            return (
+                f"Job {response['job_id']} is cancelled. It will receive the response if the "
+                "cancellation is undone."
+            )
         case "recorded":
             return (
                 f"The attempt of job {response['job_id']} is still running. It will receive the "

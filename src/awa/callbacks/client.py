@@ -34,8 +34,8 @@ class CallbackMethods(ClientBase):
 
         Returns:
             A dict with the `job_id`, the job's current `state`, and the `outcome`. The outcome is
-            "applied", or "recorded" if the handler is still running and will receive the response
-            when it begins to wait.
+            "applied", or "recorded" if the job receives the response later: when its running
+            handler begins to wait, or if its cancellation is undone.
 
         Raises:
             ValidationError: If an argument is invalid.
@@ -58,8 +58,8 @@ class CallbackMethods(ClientBase):
 
         Returns:
             A dict with the `job_id`, the job's current `state`, and the `outcome`. The outcome is
-            "applied", or "recorded" if the handler is still running and will receive the response
-            when it begins to wait.
+            "applied", or "recorded" if the job receives the response later: when its running
+            handler begins to wait, or if its cancellation is undone.
 
         Raises:
             ValidationError: If an argument is invalid.
@@ -88,8 +88,8 @@ class CallbackMethods(ClientBase):
 
         Returns:
             A dict with the `job_id`, the job's current `state`, and the `outcome`. The outcome is
-            "applied", or "recorded" if the handler is still running and will receive the response
-            when it begins to wait.
+            "applied", or "recorded" if the job receives the response later: when its running
+            handler begins to wait, or if its cancellation is undone.
 
         Raises:
             ValidationError: If an argument is invalid.
@@ -113,8 +113,8 @@ class CallbackMethods(ClientBase):
 
         Returns:
             A dict with the `job_id`, the job's current `state`, and the `outcome`. The outcome is
-            "applied", or "recorded" if the handler is still running and will receive the response
-            when it begins to wait.
+            "applied", or "recorded" if the job receives the response later: when its running
+            handler begins to wait, or if its cancellation is undone.
 
         Raises:
             ValidationError: If an argument is invalid.

@@ -3,7 +3,8 @@
 `Resolved.outcome` is the effect of a response:
 
     applied    the waiting job has continued
-    recorded   the attempt still runs, and finds the response when it begins to wait
+    recorded   the attempt still runs, and finds the response when it begins to wait; or an
+               operation or a workflow has cancelled the job, which gets it if it is restored
     extended   a heartbeat moved the timeout
     resolved   there was a response before
     over       the job no longer waits: it was cancelled, or the attempt ended differently
@@ -140,8 +141,8 @@ class CallbackResult(TypedDict):
     Attributes:
         callback_id: The callback's ID.
         action: The type of response, such as "complete".
-        outcome: "applied", "recorded" (the attempt is still running and will receive the response)
-            or "extended".
+        outcome: "applied", "recorded" (the job will receive the response when its attempt ends,
+            or if its cancellation is undone) or "extended".
         job_id: The ID of the job that registered the callback.
         state: The job's current state.
         expires_at: When the callback times out.
@@ -150,7 +151,8 @@ class CallbackResult(TypedDict):
     callback_id: UUID
     action: str
     outcome: Annotated[
-        str, "applied, recorded (the attempt still runs and will receive it) or extended"
+        str,
+        "applied, recorded (a running or cancelled job receives it later) or extended",
     ]
     job_id: int
     state: Annotated[str | None, "the job's current state"]

@@ -378,9 +378,11 @@ BEGIN
                       AND NOT EXISTS (SELECT FROM awa.repeated_cancellations() again
                                        WHERE again.job_id = child.id
                                          AND again.at > finished.finalized_at)
-                      -- It can only wait for a callback that is still open.
+                      -- It can only wait for a callback that is open, or has a response for it.
                       AND (cancelled.before ->> 'callback_id' IS NULL OR EXISTS (
-                           SELECT FROM awa.callbacks callback WHERE callback.resolution IS NULL
+                           SELECT FROM awa.callbacks callback
+                            WHERE callback.applied_at IS NULL
+                              AND callback.resolution IS DISTINCT FROM 'abandoned'
                               AND callback.callback_id
                                       = (cancelled.before ->> 'callback_id')::uuid))
                    OFFSET 0) cancelled ON true

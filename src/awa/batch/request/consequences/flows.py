@@ -145,7 +145,7 @@ def _not_cut(reason: str, text: str, noun: str = "workflow") -> Case:
 
 _CALLBACK_ENDS: Final = Case(
     "For {jobs}, an outside system has been asked to do work and to call back. That work isn't "
-    "stopped, and its response will be lost.",
+    "stopped, and its response has no effect unless the job is restored.",
     WAITING,
 )
 _COMPENSATION_ENDS: Final = Case(

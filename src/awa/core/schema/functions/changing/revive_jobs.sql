@@ -5,24 +5,32 @@
 -- Returns a result for each job: `moved`, or that of awa.refuse_families or awa.refuse_duplicates.
 -- The first can refuse workflows (jobs with a journal) and their children, and the second jobs with
 -- a unique key. It comes second because it takes the keys, which a refused job must not hold.
+-- A job that waits for its callback again gets the response that has arrived in the meantime, unless
+-- awa.refuse_waits refuses it.
 -- `has_children` means that some of the revived jobs are themselves children of a workflow.
 CREATE OR REPLACE FUNCTION awa.revive_jobs(p_changes awa.job_change[])
 RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
+    own_txid constant xid8 := pg_current_xact_id();
     revived record;
     workflows bigint[];
     refused awa.change_result[];
 BEGIN
     SELECT array_agg(c.job_id) FILTER (WHERE c.source = 'finished') AS ids,
            bool_or(c.parent_step IS NOT NULL AND c.source = 'finished') AS has_children,
-           bool_or(c.unique_key IS NOT NULL) AS has_keys
+           bool_or(c.unique_key IS NOT NULL) AS has_keys,
+           array_agg(c.callback_id) FILTER (WHERE c.state = 'waiting_external') AS callbacks
       INTO revived FROM unnest(p_changes) c
      WHERE awa.is_revival(c.source, c.target) OR c.target <> 'finished' AND c.queue <> c.old_queue;
+    IF revived.callbacks IS NOT NULL THEN
+        refused := ARRAY(SELECT r FROM awa.refuse_waits(revived.callbacks) r);
+        p_changes := awa.without_changes(p_changes, refused);
+    END IF;
     workflows := awa.with_journal(revived.ids);
     IF workflows <> '{}' OR revived.has_children THEN
-        refused := ARRAY(SELECT r FROM awa.refuse_families(workflows, p_changes) r);
+        refused := refused || ARRAY(SELECT r FROM awa.refuse_families(workflows, p_changes) r);
         p_changes := awa.without_changes(p_changes, refused);
     END IF;
     IF revived.has_keys THEN
@@ -35,6 +43,9 @@ BEGIN
     END IF;
     RETURN QUERY SELECT * FROM unnest(refused) UNION ALL SELECT * FROM awa.apply_changes(p_changes);
     IF workflows <> '{}' THEN PERFORM awa.resume_workflows(workflows, p_changes); END IF;
+    IF revived.callbacks IS NOT NULL THEN
+        PERFORM awa.apply_callbacks(own_txid, revived.callbacks);
+    END IF;
 END $$;
 
 -- Returns whether an awa.job_change with this source and target makes an ended job wait again.

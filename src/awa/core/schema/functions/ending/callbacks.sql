@@ -59,7 +59,8 @@ END $$;
 --         null); error (a JSON object, or null); actor; for a heartbeat the seconds until the
 --         timeout (null: as before). The outcome is
 --         - applied: the job now has job_state;
---         - recorded: the attempt still runs and will find the response;
+--         - recorded: the attempt still runs and will find the response, or the job is cancelled
+--           and gets it if it is restored;
 --         - extended: the timeout has moved;
 --         - resolved: there was a response before;
 --         - over: the job no longer waits for it;
@@ -100,7 +101,8 @@ BEGIN
             AND d.callback_id = p_id FOR UPDATE;
         is_waiting := FOUND;
         PERFORM awa.pause_point('callback.after_job');
-        decision := CASE WHEN NOT is_waiting AND NOT awa.attempt_is_open(c) THEN 'over'
+        decision := CASE WHEN NOT (is_waiting OR awa.attempt_is_open(c) OR awa.may_wait_again(c))
+                          THEN 'over'
                      WHEN p_resolution = 'time_out' AND c.expires_at > clock_timestamp()
                           THEN 'early'
                      WHEN p_resolution <> 'time_out' AND c.expires_at <= clock_timestamp()
@@ -179,3 +181,46 @@ BEGIN
 EXCEPTION WHEN SQLSTATE 'AW003' THEN
     RETURN is_open;
 END $$;
+
+-- Returns whether the job of an unexpired callback was cancelled during its wait, by an operation
+-- or with its workflow. An undo, or the workflow's retry, lets such a job wait again.
+-- index: primary keys of finished_jobs, workflow_steps and cancelled_children; those of awa.item_of
+-- bound: for a cancelled job, one item of each earlier cancellation and undo
+CREATE OR REPLACE FUNCTION awa.may_wait_again(p_callback awa.callbacks) RETURNS boolean
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    waited constant jsonb := jsonb_build_object('callback_id', p_callback.callback_id);
+    job record;
+BEGIN
+    SELECT ended.finalized_at, ended.parent_step INTO job FROM awa.finished_jobs ended
+     WHERE ended.job_id = p_callback.job_id AND ended.state = 'cancelled';
+    IF NOT FOUND OR p_callback.expires_at <= clock_timestamp() THEN RETURN false; END IF;
+    RETURN EXISTS (
+        SELECT FROM awa.workflow_steps step JOIN awa.cancelled_children child USING (workflow_id)
+         WHERE step.id = job.parent_step AND child.job_id = p_callback.job_id
+           AND child.finalized_at = job.finalized_at AND child.before @> waited
+        UNION ALL
+        SELECT FROM awa.batch_operations operation
+         CROSS JOIN LATERAL awa.item_of(operation.id, p_callback.job_id) item
+         WHERE operation.submitted_at <= job.finalized_at
+           AND awa.kind_is(coalesce(operation.spec ->> 'op_kind', operation.op_kind), 'cancels')
+           AND item.before @> waited AND (item.processed_at < job.finalized_at) IS NOT TRUE);
+END $$;
+
+-- Locks the callbacks for which cancelled jobs are to wait again. Returns `locked` for the jobs whose
+-- callback another transaction has locked, and `cancelled` if it has timed out since it was checked.
+-- index: callbacks primary key
+-- bound: the given rows
+-- A response locks its callback and then the job, so waiting here could deadlock.
+CREATE OR REPLACE FUNCTION awa.refuse_waits(p_ids uuid[]) RETURNS SETOF awa.change_result
+LANGUAGE sql VOLATILE AS $$
+    SELECT result.*
+      FROM awa.callbacks callback
+      LEFT JOIN LATERAL (SELECT same.callback_id, same.resolution FROM awa.callbacks same
+                          WHERE same.callback_id = callback.callback_id
+                            FOR UPDATE SKIP LOCKED) locked ON true
+     CROSS JOIN awa.not_moved(callback.job_id, CASE WHEN locked.callback_id IS NULL THEN 'locked'
+                                                    ELSE 'cancelled' END) result
+     WHERE callback.callback_id = ANY (p_ids)
+       AND (locked.callback_id IS NULL OR locked.resolution = 'abandoned');
+$$;
