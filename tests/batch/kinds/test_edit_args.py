@@ -86,10 +86,10 @@ async def test_waiting_and_unsuccessful_jobs_change_and_keep_everything_else(
     before = await pictures(conn)
     left = {ids[state] for state in ("running", "completed", "recorded", "waiting_external")}
     seen = await preview(conn, "edit_args", WORK, NEW)
-    assert seen["ineligible"] == {"running": 1, "completed": 2, "waiting_external": 1}
+    assert seen["ineligible"] == {"completed": 2, "waiting_external": 1}
     assert seen["sample"][0]["changes"] == [{"path": "bucket", "before": "old", "after": "new"}]
     done = await operate(conn, runner, "edit_args", NEW, WORK, plan_token=seen["plan_token"])
-    assert done["totals"] == {"processed": {"changed": 6}}
+    assert done["totals"] == {"processed": {"changed": 6}, "skipped": {"claimed": 1}}
     new = {"args": '{"bucket":"new"}'}
     assert await pictures(conn) == [job if job["id"] in left else job | new for job in before]
     assert await value(conn, "SELECT job_id FROM awa.dlq_entries") == ids["dead letter"]

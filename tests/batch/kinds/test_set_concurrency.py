@@ -87,10 +87,10 @@ async def test_only_waiting_jobs_with_a_key_change(conn, runner, world):
     await world.enqueue(2, kind="work")
     before, where = await pictures(conn), {"kind": "work"}
     seen = await preview(conn, "set_concurrency", where, {"limit": 30})
-    assert (seen["total_matched"], seen["noop"]) == (5, 2)
+    assert (seen["total_matched"], seen["noop"]) == (6, 2)
     assert "2 jobs without a concurrency key" in seen["warnings"][-1]
     done = await operate(conn, runner, "set_concurrency", {"limit": 30}, where)
-    assert done["totals"] == {"processed": {"changed": 3}, "skipped": {"noop": 2}}
+    assert done["totals"] == {"processed": {"changed": 3}, "skipped": {"noop": 2, "claimed": 1}}
     assert await pictures(conn) == before
     assert (await preview(conn, "set_concurrency", where, {"limit": 30}))["noop"] == 5
 

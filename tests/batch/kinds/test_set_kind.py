@@ -43,7 +43,7 @@ async def test_only_the_kind_changes_and_the_undo_restores_it(conn, runner):
     changed = [ids[s] for s in ("failed", "cancelled", "retryable", "dead letter", "available")]
     changed.append(ids["scheduled"])
     before = await pictures(conn)
-    assert (await preview(conn, "set_kind", WORK, NEW))["total_matched"] == 6
+    assert (await preview(conn, "set_kind", WORK, NEW))["total_matched"] == 7  # one is running
     done = await operate(conn, runner, "set_kind", NEW, WORK)
     assert await pictures(conn) == [job | NEW if job["id"] in changed else job for job in before]
     assert await value(conn, "SELECT kind FROM awa.dlq_entries") == "new"

@@ -353,11 +353,24 @@ class Kind(BaseModel):
 
 
 class EditingKind(Kind):
-    """Base class of the kinds whose SQL calls `awa.apply_edits`."""
+    """Base class of the kinds whose SQL calls `awa.apply_edits`.
+
+    They also select running jobs, and change those whose attempt fails soon. See
+    `awa.skip_running`.
+    """
 
     undo_sql = "undo_edits"
     undo_source = UNDONE_EDITS
     undo_moves_jobs = False
+
+    @property
+    def states(self) -> frozenset[JobState]:
+        return self.eligible | {JobState.RUNNING}
+
+    @classmethod
+    def check_filter(cls, job_filter: JobFilter, states: frozenset[JobState] | None = None) -> None:
+        """Refuse `state:running` too, because its hold couldn't keep a retry from starting."""
+        super().check_filter(job_filter)
 
 
 KINDS: Final[dict[str, type[Kind]]] = {}

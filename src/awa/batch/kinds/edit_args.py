@@ -15,7 +15,7 @@ from awa.batch.kinds.base import EditingKind, Read, number_of_jobs, register, sp
 from awa.batch.kinds.calls import SAMPLE, Comparison
 from awa.batch.kinds.changes import Changes
 from awa.batch.kinds.effects import Effect, values
-from awa.batch.kinds.sources import EDITABLE
+from awa.batch.kinds.sources import EDITABLE_OR_RUNNING
 from awa.core.errors import FieldProblem, Forbidden, invalid_field
 from awa.core.json import STRICT, dumps, has_nul, loads, loads_strictly
 from awa.core.jsonb import restore_floats, shortest_form
@@ -148,7 +148,7 @@ class EditArgs(EditingKind):
         keeps_journal="awa.keeps_journal(j.id, j.kind, j.args, %(edits)s)",
     )
     eligible = WAITING_STATES | {JobState.FAILED, JobState.CANCELLED}
-    source = EDITABLE
+    source = EDITABLE_OR_RUNNING
     changes_args = True
 
     set: Values | None = Field(

@@ -9,6 +9,12 @@ SELECT r.*
  CROSS JOIN LATERAL awa.edit_arguments(
        s.ids, s.lanes, s.seqs, s.slots,
        (SELECT o.spec FROM awa.batch_operations o WHERE o.id = %(id)s)) r
+UNION ALL
+SELECT r.*
+  FROM chunk, awa.running_rows(chunk.rest, ARRAY(SELECT id FROM skipped_jobs)) j,
+       awa.edit_steps((SELECT o.spec FROM awa.batch_operations o WHERE o.id = %(id)s)) steps,
+       awa.skip_running(%(id)s, j.job_id, j.args::text = awa.edited_args(
+           j.args, steps.paths, steps.sources, steps.new_values)::text) r
 
 
 -- name: new_args

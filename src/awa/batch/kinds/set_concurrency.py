@@ -8,7 +8,7 @@ from pydantic_core import PydanticCustomError
 from awa.batch.kinds.base import EditingKind, Read, number_of_jobs, register
 from awa.batch.kinds.changes import Changes
 from awa.batch.kinds.effects import Effect, values
-from awa.batch.kinds.sources import UNDONE_WAITING_EDITS
+from awa.batch.kinds.sources import UNDONE_WAITING_EDITS, WAITING_OR_RUNNING
 from awa.core.checks import check_concurrency_limit
 from awa.core.command import Command
 from awa.core.pydantic_errors import checked_by
@@ -34,7 +34,7 @@ Limit = Annotated[int, checked_by(check_concurrency_limit)]
 
 @register
 class SetConcurrency(EditingKind):
-    """Waiting jobs get a new concurrency limit, or lose their key. Running jobs don't change."""
+    """Waiting jobs get a new concurrency limit, or lose their key. Attempts aren't stopped."""
 
     name = sql = "set_concurrency"
     changes = Changes("concurrency_key", "concurrency_limit")
@@ -50,6 +50,7 @@ class SetConcurrency(EditingKind):
         has_new_limit="%(to_limit)s::smallint IS DISTINCT FROM 1",
         concurrency_limit="CASE WHEN j.concurrency_limit > 0 THEN %(to_limit)s::smallint END",
     )
+    source = WAITING_OR_RUNNING
     undo_source = UNDONE_WAITING_EDITS
 
     limit: Annotated[Limit | None, BeforeValidator(_read_limit)] = Field(

@@ -1,10 +1,15 @@
 -- name: set_concurrency
 -- Changes the concurrency limit of the selected jobs, or removes their key.
 -- moves: available | scheduled | retryable -> the same
--- params: to_limit (null: no key)
+-- params: id (operation), to_limit (null: no key)
 SELECT r.*
   FROM jobs_to_change s
  CROSS JOIN LATERAL awa.set_concurrency(s.ids, s.lanes, s.seqs, s.slots, %(to_limit)s::smallint) r
+UNION ALL
+SELECT r.*
+  FROM chunk, awa.running_rows(chunk.rest, ARRAY(SELECT id FROM skipped_jobs)) j,
+       awa.skip_running(%(id)s, j.job_id, j.concurrency_key IS NULL
+                                          OR j.concurrency_limit = %(to_limit)s::smallint) r
 
 
 -- name: unchanged_set_concurrency

@@ -9,7 +9,7 @@ from awa.batch.kinds.base import EditingKind, Read, number_of_jobs, register
 from awa.batch.kinds.calls import SAMPLE, Comparison
 from awa.batch.kinds.changes import Changes
 from awa.batch.kinds.effects import Effect, values
-from awa.batch.kinds.sources import EDITABLE
+from awa.batch.kinds.sources import EDITABLE_OR_RUNNING
 from awa.core.checks import check_kind
 from awa.core.command import Command
 from awa.core.errors import nearest
@@ -36,7 +36,7 @@ class SetKind(EditingKind):
     effect = Effect.EDITS
     after = values(kind="%(to_kind)s::text")
     eligible = WAITING_STATES | {JobState.FAILED, JobState.CANCELLED}
-    source = EDITABLE
+    source = EDITABLE_OR_RUNNING
     expects_conflicts = True
 
     kind: Annotated[str, checked_by(check_kind)] = Field(

@@ -1,10 +1,14 @@
 -- name: set_kind
 -- Changes the kind of the selected jobs.
 -- moves: available | scheduled | retryable | failed | cancelled -> the same
--- params: to_kind
+-- params: id (operation), to_kind
 SELECT r.*
   FROM jobs_to_change s
  CROSS JOIN LATERAL awa.rename_jobs(s.ids, s.lanes, s.seqs, s.slots, %(to_kind)s::text) r
+UNION ALL
+SELECT r.*
+  FROM chunk, awa.running_rows(chunk.rest, ARRAY(SELECT id FROM skipped_jobs)) j,
+       awa.skip_running(%(id)s, j.job_id, j.kind = %(to_kind)s::text) r
 
 
 -- name: unchanged_set_kind

@@ -5,7 +5,7 @@ changed.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from psycopg import sql
@@ -80,8 +80,8 @@ def _available_phases(job_filter: JobFilter) -> tuple[str, ...]:
 def _editable_phases(job_filter: JobFilter) -> tuple[str, ...]:
     if is_by_id(job_filter):
         return ("ids",)
-    waiting = () if job_filter.state in TERMINAL_STATES else _waiting_phases(job_filter)
-    return waiting if job_filter.state in WAITING_STATES else (*waiting, "ended")
+    unended = () if job_filter.state in TERMINAL_STATES else _running_phases(job_filter)
+    return unended if job_filter.state in WAITING_STATES else (*unended, "ended")
 
 
 def _statement(name: str, **holes: sql.Composable) -> sql.Composed:
@@ -100,16 +100,25 @@ def _ended(*states: str, letters: bool = False) -> JobSource:
     )
 
 
+def _or_running(source: JobSource) -> JobSource:
+    return replace(
+        source,
+        by_id=_statement("kinds/unended_or_running", jobs=source.by_id),
+        by_walk=_statement("kinds/unended_or_running", jobs=source.by_walk),
+    )
+
+
 WAITING: Final = JobSource(
     sql.SQL("awa.waiting_places"), sql.SQL("awa.waiting_backlog"), _waiting_phases
 )
 DUPLICATES: Final = JobSource(
     WAITING.by_id, WAITING.by_walk, lambda _: ("compared",), comparison="kinds/duplicates"
 )
-UNENDED_OR_RUNNING: Final = JobSource(
-    _statement("kinds/unended_or_running", jobs=_statement("kinds/unended_by_id")),
-    _statement("kinds/unended_or_running", jobs=_statement("kinds/unended_by_walk")),
-    _running_phases,
+WAITING_OR_RUNNING: Final = _or_running(replace(WAITING, phases=_running_phases))
+UNENDED_OR_RUNNING: Final = _or_running(
+    JobSource(
+        _statement("kinds/unended_by_id"), _statement("kinds/unended_by_walk"), _running_phases
+    )
 )
 FAILED: Final = _ended("failed")
 FAILED_OR_CANCELLED: Final = _ended("failed", "cancelled")
@@ -129,6 +138,7 @@ EDITABLE: Final = JobSource(
     ended=True,
     letters=None,
 )
+EDITABLE_OR_RUNNING: Final = _or_running(EDITABLE)
 COMPLETED: Final = JobSource(
     _statement("kinds/completed", jobs=sql.SQL("awa.job_places")),
     _statement("kinds/completed", jobs=sql.SQL("awa.jobs")),

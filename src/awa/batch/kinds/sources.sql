@@ -73,7 +73,7 @@ SELECT d.*, NULL::int, NULL::bigint, NULL::smallint
 -- name: undone
 -- Returns the jobs that an operation changed and no undo has restored, with their current values.
 -- `why` predicts the outcome of awa.undo_changes for those that can't be restored.
--- index: batch_operation_items, deferred_jobs, finished_jobs and unique_keys primary keys; the
+-- index: item_blocks, deferred_jobs, finished_jobs and unique_keys primary keys; the
 --        indexes of {current}
 -- params: undo_of, undos (the earlier ones), also_ran
 SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind, a.kind) AS kind, n.queue, n.state,
@@ -160,13 +160,14 @@ SELECT w.id, w.kind, w.queue, w.state, w.priority, w.lane_id, w.lane_seq, w.slot
 -- name: undone_items
 -- Returns the items of the jobs that an operation changed and no undo has restored. For a rerun,
 -- job_id is the copy's id.
--- index: batch_operation_items primary key
+-- index: item_blocks primary key
 -- params: undo_of, undos (the earlier ones)
 SELECT c.job_id, x.lane_id, x.lane_seq, x.attempt, x.before, x.processed_at, x AS item
   FROM awa.batch_operation_items x
  CROSS JOIN LATERAL (SELECT coalesce((x.before -> 'copy_id')::bigint, x.job_id)) c(job_id)
  WHERE x.operation_id = %(undo_of)s AND x.state = 'processed'
-   AND NOT EXISTS (SELECT FROM awa.batch_operation_items k
-                    WHERE k.operation_id = ANY (%(undos)s::uuid[]) AND k.job_id = c.job_id
-                      AND k.state = 'processed')
+   AND (cardinality(%(undos)s::uuid[]) = 0
+        OR NOT EXISTS (SELECT FROM unnest(%(undos)s::uuid[]) undo(id),
+                                   awa.item_of(undo.id, c.job_id) k
+                        WHERE k.state = 'processed'))
 OFFSET 0

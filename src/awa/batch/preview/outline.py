@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from awa.batch.kinds import other_states
-from awa.batch.kinds.base import KINDS, UNDO
+from awa.batch.kinds.base import KINDS, UNDO, EditingKind, Kind
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.preview import facts
 from awa.batch.preview.advice.consequence_words import as_warnings
@@ -154,6 +154,8 @@ def _remarks(preview: Mapping[str, Any]) -> Iterator[str]:
     running = preview["breakdown"].get("state", {}).get(JobState.RUNNING)
     if running and preview.get("op_kind") == Cancel.name and not preview["spec"].get("running"):
         yield f"{quantity(running)} may finish the current attempt, but no other follows."
+    elif running and issubclass(KINDS.get(preview["op_kind"], Kind), EditingKind):
+        yield wording.EDIT_OF_RUNNING
     if (reselected := preview.get("reselected")) and preview["op_kind"] == UNDO:
         yield (
             f"This also withdraws the second cancellation of {quantity(reselected)}. The first "

@@ -12,6 +12,8 @@ from uuid import UUID
 
 from awa.batch import service
 from awa.batch.kinds import KINDS, Kind, number_of_jobs
+from awa.batch.kinds.base import EditingKind
+from awa.batch.kinds.cancel import Cancel
 from awa.batch.kinds.effects import Effect
 from awa.batch.operation import (
     FINAL_OPERATION_STATES,
@@ -273,7 +275,8 @@ def _held(
 def _waits(operation: Operation) -> str:
     passes = (operation.get("cursor") or {}).get("pass", 1)
     if passes > 1:
-        running = "are running, or that " if operation["op_kind"] == "cancel" else ""
+        kind = KINDS.get(operation["op_kind"], Kind)
+        running = "are running, or that " if issubclass(kind, Cancel | EditingKind) else ""
         return (
             f"Waiting for jobs that {running}other transactions have locked. It retries every few "
             f"seconds (pass {passes})."

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from awa.batch import kinds
-from awa.batch.kinds.base import Kind, number_of_jobs
+from awa.batch.kinds.base import EditingKind, Kind, number_of_jobs
 from awa.batch.kinds.effects import Effect
 from awa.batch.operation import FINAL_OPERATION_STATES, OperationState, changes_in_words
 from awa.batch.request import remains
@@ -22,6 +22,9 @@ from awa.core.states import JobState
 from awa.core.units.formatting import format_span, quantity
 from awa.core.warning_codes import Code, Coded
 
+EDIT_OF_RUNNING: Final = (
+    "A running job is changed if its attempt fails within about 30 seconds, and otherwise skipped."
+)
 _REASONS: Final = {
     "claimed": "already running",
     "finished": "already finished",
@@ -62,11 +65,13 @@ _REASONS: Final = {
     "compensation": "an on_cancel job",
     "forgotten": "previous values unknown",
     "was_cancelled": "cancelled, perhaps on purpose",
+    "overtaken": "a later job of its key has started since",
     "held": "would be released from a hold",
     "labelled": "tags, context or metadata differ from the job that is kept",
 }
 _TO_INCLUDE: Final = {
     "was_cancelled": "To retry cancelled jobs, add state:cancelled to the search.",
+    "overtaken": "To retry overtaken jobs out of order, add is:overtaken to the search.",
     "held": "To release held jobs, add is:held to the search.",
     "labelled": "To merge such jobs anyway, add is:labelled to the search.",
 }
@@ -228,6 +233,8 @@ def effects(spec: Kind, jobs: int) -> list[str]:
         )
     if JobState.AVAILABLE in spec.states and JobState.RUNNING not in spec.states:
         sentences.append("Jobs that a worker claims first are skipped.")
+    elif isinstance(spec, EditingKind):
+        sentences.append(EDIT_OF_RUNNING)
     sentences.append("Jobs enqueued after the start of the operation are not changed.")
     if jobs > 1:
         sentences.append(
