@@ -365,6 +365,18 @@ class Sequential(Plain):
         return runs[-1] != "newer" or (runs == ["newer"] and place.state != "cancelled")
 
 
+class Overtaken(Sequential):
+    """The job has failed, and a later job of its plain concurrency key has run since."""
+
+    states = ("failed", "letter")
+
+    def options(self, place):
+        return {"concurrency_key": f"account-{place.n}"}
+
+    async def is_harmed(self, app, place):
+        return app.has_run_since(place)
+
+
 class Ordered(Plain):
     def options(self, place):
         return {"ordering_key": f"account-{place.n}"}
@@ -421,5 +433,6 @@ SCENES = {
         Copy,
         Copied,
         Sequential,
+        Overtaken,
     )
 }

@@ -26,7 +26,7 @@ from awa.core.query.fields import (
 )
 from awa.core.query.filter import COMPARING_FIELDS, JobFilter
 from awa.core.query.paths import METADATA_FIELDS, NESTED, each_path, stored_path
-from awa.core.query.ties import TIES
+from awa.core.query.ties import TIES, for_chunk
 from awa.core.states import JobState
 
 __all__ = ["ARG_KEY", "Predicate", "Split", "compile_filter"]
@@ -86,6 +86,8 @@ _KEY_OF_MANY: Final = (
     f" ELSE {_WITH_KEY.format('false')} END) IS TRUE"
 )
 _KEY_OF_FEW: Final = "(SELECT {0} FROM awa.stored_keys(j.id) j) IS TRUE"
+# Suggested retries have these terms, and a call of `awa.ties_among` for each job is much slower.
+_INLINED_TIES: Final = frozenset({"copied", "overtaken"})
 _DEFERRED: Final = frozenset({JobState.SCHEDULED, JobState.RETRYABLE})
 
 # A nested value comes before a key with a dot, so only the jobs without one have to be left out.
@@ -140,14 +142,15 @@ def compile_filter(
         texts["state"] = _with_parameter(_PROMOTED, "state")
     if recheck and _DEFERRED.intersection(job_filter.states or ()):
         params["f_states"] = [*fields["states"], JobState.AVAILABLE]
+    if recheck and JobState.RUNNING in (job_filter.states or ()):  # the attempt may have failed
+        params["f_states"] = [*fields["states"], JobState.AVAILABLE, JobState.RETRYABLE]
     if whole_rows and job_filter.release is not None:
         release = _RELEASE_OF_MANY if reads_all else _RELEASE_OF_ROW
         texts["release"] = _with_parameter(release, "release")
-    # Suggested retries have this term, and a call of `awa.ties_among` for each job is much slower.
-    if job_filter.ties_none == ["copied"]:
-        texts["ties_none"] = f"{TIES['copied'].sql} IS NOT TRUE"
-    if job_filter.ties == ["copied"]:
-        texts["ties"] = f"{TIES['copied'].sql} IS TRUE"
+    for name in texts.keys() & {"ties", "ties_none"}:
+        texts[name], params[f"f_{name}"] = _tie_conditions(name, fields[name], texts[name])
+        if stored:
+            texts[name] = for_chunk(texts[name])
     for name in () if job_filter.large_args else texts.keys() & COMPARING_FIELDS:
         texts[name] = f"CASE WHEN awa.args_are_small(j.args) THEN {texts[name]} ELSE false END"
     negations = Counter[str]()
@@ -174,6 +177,16 @@ def _sql_of_field(name: str, *, reads_all: bool, reads_few: bool, has_keys: bool
     if reads_all and name in _PERIODS:
         return _ENDED_OF_MANY.format(period=_PERIODS[name], of_row=field.sql)
     return field.sql
+
+
+def _tie_conditions(name: str, ties: Sequence[str], of_any: str) -> tuple[str, list[str]]:
+    """Return the condition of `ties` or `ties_none`, and the ties that are left to `of_any`."""
+    test = "IS TRUE" if name == "ties" else "IS NOT TRUE"
+    others = [tie for tie in ties if tie not in _INLINED_TIES]
+    texts = [f"({TIES[tie].sql}) {test}" for tie in ties if tie in _INLINED_TIES]
+    if others or not texts:
+        texts.append(of_any)
+    return " AND ".join(texts), others
 
 
 def _conditions(

@@ -77,6 +77,12 @@ _MAY_HAVE_KEY: Final = (
     " ELSE (SELECT awa.jobs_with_unique_key('available')) END"
 )
 _IS_BY_ID: Final = ("ids", "ids_in")
+_ALL_OVERTAKEN: Final = "awa.overtaken_jobs(NULL)"
+_IS_OVERTAKEN: Final = f"j.id <@ (SELECT {_ALL_OVERTAKEN})"
+FAILED_WITH_LIMIT_ONE: Final = (
+    "j.state = 'failed'"
+    " AND (SELECT f.concurrency_limit FROM awa.finished_jobs f WHERE f.job_id = j.id) = 1"
+)
 CANVAS: Final = "j.metadata #>> '{celery,_call,secret_canvas}'"
 HAS_OPAQUE_BODY: Final = "j.metadata #> '{celery,_call}' ? 'content'"
 
@@ -199,6 +205,13 @@ TIES: Final[dict[str, Tie]] = {
         "halting a sequential key",
         "(j.state = 'failed' AND j.metadata -> '_awa_sequential' = 'true')",
     ),
+    # CASE fixes the order, so that a search without such jobs compares none.
+    "overtaken": Tie(
+        "overtaken by a later job of their concurrency key",
+        f"CASE WHEN {FAILED_WITH_LIMIT_ONE} THEN {_IS_OVERTAKEN} ELSE false END",
+        singular="overtaken by a later job of its concurrency key",
+        hint=f"(j.state = 'failed' AND {_IS_OVERTAKEN})",
+    ),
     # An ordering key only chooses the shard, so it makes no difference in a queue with one.
     "ordered": Tie(
         "ordered by a key",
@@ -206,3 +219,8 @@ TIES: Final[dict[str, Tie]] = {
         hint="(SELECT EXISTS (SELECT FROM awa.queue_meta m WHERE m.enqueue_shards > 1))",
     ),
 }
+
+
+def for_chunk(condition: str) -> str:
+    """Return a condition with ties that examines only the jobs of an operation's chunk."""
+    return condition.replace(_ALL_OVERTAKEN, "awa.overtaken_jobs((SELECT items FROM chunk))")

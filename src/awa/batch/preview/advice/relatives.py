@@ -17,6 +17,7 @@ _NOUNS: Final = {
     "on_cancel": "job",
     "expired": "descendant",
     "letters": "descendant",
+    "overtaken": "descendant",
 }
 _UNCOUNTED: Final = "The children of the workflows among these jobs could not be counted in time."
 

@@ -13,7 +13,7 @@ from awa.batch.kinds.effects import Effect
 from awa.batch.request.consequences.cases import AFFECTED, Case
 from awa.batch.request.consequences.table import TABLE
 from awa.core.query.filter import JobFilter
-from awa.core.query.ties import COLUMNS, TIES
+from awa.core.query.ties import COLUMNS, TIES, for_chunk
 
 _NO_SKIP_REASON: Final = "NULL::text"
 
@@ -159,9 +159,9 @@ class Change:
 
     @property
     def look_up_hint(self) -> str:
-        """A cheap condition, false if `looked_up_reason` is the same as `skip_reason`."""
+        """A chunk's cheap condition, false if `looked_up_reason` is the same as `skip_reason`."""
         hints = (f"({applied.hint})" for applied in self.cases if applied.is_looked_up)
-        return f"({' OR '.join(hints) or 'false'})"
+        return for_chunk(f"({' OR '.join(hints) or 'false'})")
 
     @property
     def looked_up_reason(self) -> str:

@@ -1,10 +1,11 @@
-"""The row of the table for sequential jobs."""
+"""The rows of the table about the order of a concurrency key's jobs."""
 
+from dataclasses import replace
 from typing import Final
 
 from awa.batch.kinds.effects import DELETES, EDITS, MERGES, MOVES, RERUNS, RESTORES, STOPS, TIMES
 from awa.batch.request.consequences.cases import CARRIES, ENDED, Case, Row
-from awa.core.query.ties import TIES
+from awa.core.query.ties import FAILED_WITH_LIMIT_ONE, TIES
 
 _HINT: Final = TIES["sequential"].sql
 # Most jobs of a long line are deferred, and the subquery is faster than the function.
@@ -42,6 +43,21 @@ def _gap(leaves: str, does: str, *, in_rules: bool | None = None) -> Case:
 
 
 _REMOVES: Final = _gap(_LEAVES, "removes sequential jobs")
+# Completed successors may have been deleted, so only a key that hasn't passed the job is safe.
+_OUT_OF_ORDER: Final = Case(
+    "This can run {jobs} out of order: after the later jobs of the same key that have started, or "
+    "are next.",
+    f"{ENDED} AND $tie"
+    f" AND (j.state <> 'completed' AND awa.current_of_key({_KEY}) <= j.id) IS NOT TRUE",
+    noun="sequential job",
+    hint=_HINT,
+)
+_OVERTAKEN: Final = TIES["overtaken"]
+_BEFORE_HORIZON: Final = (
+    "CASE WHEN j.state = 'failed'"
+    " THEN least((j.errors -> 0 ->> 'at')::timestamptz, j.finalized_at)"
+    " <= (SELECT h.deleted_upto FROM awa.retention_horizon h) END"
+)
 
 SEQUENTIAL: Final[Row] = {
     STOPS: (
@@ -59,17 +75,17 @@ SEQUENTIAL: Final[Row] = {
             noun="sequential job",
         ),
     ),
-    # Completed successors may have been deleted, so only a key that hasn't passed the job is safe.
-    RERUNS | RESTORES: (
+    RERUNS: (
+        replace(_OUT_OF_ORDER, when=f"j.state <> 'failed' AND {_OUT_OF_ORDER.when}"),
         Case(
-            "This can run {jobs} out of order: after the later jobs of the same key that have "
-            "started, or are next.",
-            f"{ENDED} AND $tie"
-            f" AND (j.state <> 'completed' AND awa.current_of_key({_KEY}) <= j.id) IS NOT TRUE",
+            "This runs {jobs} out of order: after a later job of the same key that is next.",
+            f"j.state = 'failed' AND $tie AND awa.current_of_key({_KEY}) > j.id"
+            f" AND NOT {_OVERTAKEN.sql}",
             noun="sequential job",
             hint=_HINT,
         ),
     ),
+    RESTORES: (_OUT_OF_ORDER,),
     EDITS: (
         _gap(f"{_OTHER_KEY} IS NOT NULL", "gives sequential jobs another key"),
         Case(
@@ -96,4 +112,30 @@ SEQUENTIAL: Final[Row] = {
         ),
     ),
     MOVES: CARRIES,
+}
+
+OVERTAKEN: Final[Row] = {
+    RERUNS: (
+        Case(
+            "This skips {jobs} that a later job of the same kind and key has overtaken.",
+            f"{_HINT} AND $tie",
+            skips="overtaken",
+            noun="sequential job",
+            hint=f"({_HINT} AND {_OVERTAKEN.hint})",
+            if_named=False,
+        ),
+        Case(
+            "This includes {jobs} that a later job of the same kind and concurrency key has "
+            "overtaken. If their order matters, older work will replace newer work."
+        ),
+        Case(
+            "It is unknown whether a later job has overtaken {jobs} with a concurrency key, "
+            "because retention has deleted jobs that completed after the failure.",
+            f"{_BEFORE_HORIZON} AND {FAILED_WITH_LIMIT_ONE}"
+            f" AND {TIES['halting'].sql} IS NOT TRUE AND NOT $tie",
+            hint=_BEFORE_HORIZON,
+            has_search=False,
+        ),
+    ),
+    STOPS | MERGES | DELETES | RESTORES | EDITS | MOVES | TIMES: CARRIES,
 }

@@ -38,7 +38,7 @@ from awa.batch.request.consequences.cases import (
     irreplaceable,
 )
 from awa.batch.request.consequences.flows import CUT_REFUSAL, FLOWS
-from awa.batch.request.consequences.sequential import SEQUENTIAL
+from awa.batch.request.consequences.sequential import OVERTAKEN, SEQUENTIAL
 from awa.core.query.ties import TIES, columns_of
 
 _RULES_BEFORE: Final = f"awa.rules_of_job({columns_of('j')})"
@@ -460,6 +460,7 @@ TABLE: Final[dict[str, Row]] = {
     "sequential": SEQUENTIAL,
     # These jobs are sequential too, and that row has their cases.
     "halting": {STOPS | MERGES | DELETES | RERUNS | RESTORES | EDITS | MOVES | TIMES: CARRIES},
+    "overtaken": OVERTAKEN,
     "ordered": {
         RERUNS | MOVES: (_RESHARDED,),
         MERGES: (

@@ -265,3 +265,62 @@ BEGIN
              WHERE d.concurrency_key = p_key AND NOT d.job_id <@ leaving AND d.position > first_gap
                AND d.has_turn IS NOT TRUE);
 END $$;
+
+-- Returns the failed jobs with the concurrency limit 1, after whose first failure a later job of the
+-- same kind and key has started. A job that halts its key is never among them.
+-- index: the indexes of awa.lane_states_of
+-- bound: finished_jobs; if it has such a failed job, also deferred_jobs and the ring, because an
+--        index of their keys would slow down every job
+-- params: the jobs to examine (null: all)
+-- A key's jobs take turns, so any time during another job's turn tells whether that came later.
+CREATE OR REPLACE FUNCTION awa.overtaken_jobs(p_ids bigint[]) RETURNS int8multirange
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_custom_plan SET enable_seqscan = on
+SET enable_nestloop = off AS $$
+BEGIN
+    IF p_ids = '{}' THEN RETURN '{}'; END IF;
+    RETURN (
+        WITH failed AS MATERIALIZED (
+            SELECT job.job_id, job.kind, job.concurrency_key,
+                   least(job.attempted_at, (job.errors -> 0 ->> 'at')::timestamptz,
+                         job.finalized_at) AS failed_at
+              FROM awa.finished_jobs job
+             WHERE job.state = 'failed' AND job.concurrency_limit = 1
+               AND (p_ids IS NULL OR job.job_id = ANY (p_ids))
+               AND awa.halts_key(job.concurrency_key, job.state, job.metadata) IS NOT TRUE
+        ), keys AS MATERIALIZED (
+            SELECT kind, concurrency_key, min(job_id) AS first_id FROM failed GROUP BY 1, 2
+        ), others AS MATERIALIZED (  -- lane_seq is set if only a claim can show that a job started
+            SELECT job.*
+              FROM (SELECT job_id, kind, concurrency_key, NULL::bigint AS lane_seq,
+                           coalesce(attempted_at, finalized_at) AS turn_at
+                      FROM awa.finished_jobs
+                     WHERE attempt > 0 OR attempted_at IS NOT NULL OR metadata ? '_awa_awaits'
+                    UNION ALL
+                    SELECT job_id, kind, concurrency_key, NULL, deferred_at
+                      FROM awa.deferred_jobs WHERE attempt > 0 OR metadata ? '_awa_awaits'
+                    UNION ALL
+                    SELECT job_id, kind, concurrency_key,
+                           CASE WHEN attempt = 0 THEN lane_seq END, ready_at
+                      FROM awa.ready_entries) job
+              JOIN keys USING (kind, concurrency_key)
+             WHERE job.concurrency_key IS NOT NULL AND job.job_id > keys.first_id
+               AND job.job_id > (SELECT min(first_id) FROM keys) AND EXISTS (SELECT FROM keys)
+        ), compared AS (
+            SELECT job.job_id, job.failed_at,
+                   max(job.turn_at) OVER (
+                       PARTITION BY job.kind, job.concurrency_key
+                       ORDER BY job.job_id DESC, job.failed_at NULLS LAST ROWS UNBOUNDED PRECEDING)
+                       AS later_turn_at
+              FROM (SELECT job_id, kind, concurrency_key, failed_at, NULL::timestamptz AS turn_at
+                      FROM failed
+                    UNION ALL
+                    SELECT job_id, kind, concurrency_key, NULL, turn_at FROM others
+                     WHERE lane_seq IS NULL OR lane_seq <@ (
+                               SELECT range_agg(int8range(entry.lane_seq, entry.lane_seq + 1))
+                                 FROM awa.lane_states_of(ARRAY(
+                                          SELECT job_id FROM others WHERE lane_seq IS NOT NULL)) entry
+                                WHERE entry.state IN ('running', 'completed'))) job
+        )
+        SELECT coalesce(range_agg(int8range(job_id, job_id + 1)), '{}') FROM compared
+         WHERE later_turn_at >= failed_at);
+END $$;
