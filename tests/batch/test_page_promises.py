@@ -4,6 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
+from awa.batch.preview.preview import preview
 from awa.batch.report.unmatched_values import TITLE
 from awa.batch.submit.submit import submit
 from tests.batch.kit import LATER, add_jobs, operate, run_to_end, value
@@ -26,8 +27,16 @@ async def test_preview_says_that_jobs_can_start_until_the_approval(
     assert page.says(CAN_START) == is_late
     assert page.says("After the approval, keep the jobs from starting") == is_late
     spec = {"priority": 1} if kind == "set_priority" else {}
-    preview = await client.preview_batch_operation(kind, spec, "queue:default")
-    assert any(CAN_START in warning for warning in preview["warnings"]) == is_late
+    summary = await client.preview_batch_operation(kind, spec, "queue:default")
+    assert any(CAN_START in warning for warning in summary["warnings"]) == is_late
+
+
+async def test_hold_that_was_asked_for_does_not_wait_for_the_approval(client, conn):
+    await add_jobs(conn, 3)
+    await client.set_approval_policy(more_than=2)
+    summary = await preview(conn, "cancel", {"queue": "default"}, {}, hold_jobs=True)
+    assert "must approve" in str(summary["warnings"])
+    assert CAN_START not in str(summary["warnings"])
 
 
 async def orders(conn, *others):

@@ -132,7 +132,8 @@ async def preview_jobs(
     if search is not None:
         warnings += list_words.warnings(search, summary.get("unmatched"))
     summary["warnings"] = warnings + summary["warnings"]
-    return await with_approval(target, summary, parts, with_policy=with_policy)
+    hold_jobs = operation.options.get("hold_jobs")
+    return await with_approval(target, summary, parts, with_policy=with_policy, hold_jobs=hold_jobs)
 
 
 async def whole_preview(

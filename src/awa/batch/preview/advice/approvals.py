@@ -18,7 +18,12 @@ _LATE_HOLD: Final = (
 
 
 async def with_approval(
-    target: Target, summary: Preview, parts: Gathered[Part], *, with_policy: bool
+    target: Target,
+    summary: Preview,
+    parts: Gathered[Part],
+    *,
+    with_policy: bool,
+    hold_jobs: bool | None = None,
 ) -> Preview:
     """Return a preview with its warnings in order, and a remark if it needs an approval.
 
@@ -27,7 +32,7 @@ async def with_approval(
     why = await policy_reason(target, summary) if with_policy else None
     why = why or next(filter(None, (part.counted.why for part in parts.results.values())), None)
     warnings = summary["warnings"] + remarks(why)
-    if why and _would_hold(summary):
+    if why and hold_jobs is None and _would_hold(summary):
         warnings.append(Coded(Code.LATE_HOLD, _LATE_HOLD))
         summary = summary | {"prefetched": 0}  # which no hold takes back before they start
     return summary | {"warnings": worst_first(warnings)}
