@@ -18,6 +18,15 @@ async def test_release_all_now_ends_a_spread(console, world):
     assert not page.says("Release all now")
 
 
+async def test_preview_says_which_rules_the_approval_policy_refuses(console, client):
+    await client.set_approval_policy(kinds=["cancel"])
+    for action, is_refused in (("cancel", True), ("hold", False), ("move_queue", False)):
+        fields = HOLD | {"action": action, "move_queue.queue": "slow"}
+        page = await console.get("/rules/new", **fields)
+        assert page.says("The approval policy doesn't allow this rule") == is_refused
+        assert any(page.one(id="go").all("button", type="submit")) != is_refused
+
+
 async def test_later_previews_keep_the_expiry_and_the_reason(console, world):
     page = await console.get("/rules/new", **HOLD, expires_at="2h", reason="bad deploy")
     asking = {one.attributes["name"]: one for one in page.one(id="rule").all("input")}

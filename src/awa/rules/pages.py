@@ -330,6 +330,7 @@ async def _form_page(request: Request, form: RuleForm, status: int = 200) -> Res
         groups=preview and labelled(preview["spec"].get("per", ""), preview["groups"]),
         cost=preview and cost_words(preview.get("cost")),
         stops_all=preview and DEFINITIONS[preview["action"]].stops_all,
+        forbidden=form.rule and await service.why_forbidden(target_of(request), form.rule),
         to_type=form.rule and _to_type(form.rule, preview),
         frozen=form.rule and search_text.write(form.rule.filter),
         entered={"reason": "", "expires_at": "24h" if form.rule and form.rule.lifetime else NEVER}

@@ -15,7 +15,7 @@ from uuid import UUID, uuid4
 from psycopg.types.json import Jsonb
 
 from awa import batch
-from awa.core.checks import PAGE_DEFAULT_ROWS, check_actor, check_page, check_reason
+from awa.core.checks import JOB_ID_MAX, PAGE_DEFAULT_ROWS, check_actor, check_page, check_reason
 from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
@@ -154,6 +154,8 @@ async def preview(
     running = run.statement("rules/running").format(filter=predicate.sql)
     counted = await _each(databases, lambda conn: run.rows_of(conn, running, predicate.params))
     warnings = no_value + _for_rule(bulk_preview["warnings"]) + await _warnings(databases, rule)
+    if forbidden := await why_forbidden(databases, rule):
+        warnings.insert(0, forbidden)
     row: Row = {"action": action, "spec": rule.spec.to_json(), "filter": bulk_preview["filter"]}
     row |= {name: value for name, value in bulk_preview.items() if name in _PREVIEWED} | {
         "description": describe(row, is_divided=(divided_by or 1) > 1),
@@ -571,6 +573,25 @@ async def _warnings(databases: Databases, rule: Rule, rule_id: UUID | None = Non
     if not all(row["has_leader"] for row in rows):
         warnings.append(f"No maintenance leader is running. {rule.without_leader}")
     return await taken_jobs(databases, rule.spec.name, rule.filter) + warnings
+
+
+async def why_forbidden(databases: Databases, rule: Rule) -> str | None:
+    """Return why the approval policy would refuse a rule, which can change any number of jobs."""
+    if holds_jobs(rule.spec.name):
+        return None
+    params = {
+        "op_kind": rule.spec.name,
+        "spec": Jsonb(rule.spec.to_json()),
+        "undo_of": None,
+        "jobs": JOB_ID_MAX,
+    }
+    reasons = await _each(databases, lambda conn: run.value(conn, "awa.approval_reason", params))
+    if not any(reasons.results.values()):
+        return None
+    return (
+        "The approval policy doesn't allow this rule. Create a hold rule, then submit an operation "
+        "for the jobs that it holds."
+    )
 
 
 async def taken_jobs(databases: Databases, action: str, job_filter: JobFilter) -> list[str]:

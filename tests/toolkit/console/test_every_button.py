@@ -10,14 +10,18 @@ from dataclasses import dataclass, field
 from functools import cached_property, partial
 from itertools import count
 from typing import Any
-from urllib.parse import urlsplit
+from urllib.parse import urlencode, urlsplit
 
 import pytest
 
 import awa
+from awa.batch.kinds import KINDS, Kind
 from awa.batch.operation import OperationState
+from awa.batch.pages.next_steps import form_fields
+from awa.batch.report.follow_ups import FollowUp
 from awa.batch.run.runner import Runner
 from awa.batch.submit.submit import submit
+from awa.core.query.filter import JobFilter
 from awa.core.states import JobState
 from awa.rules.defining.actions import ACTIONS, holds_jobs
 from awa.testing import drain
@@ -38,13 +42,9 @@ ERROR = {"error": "no card"}
 EXPIRE = "UPDATE awa.rules SET expires_at = now() - interval '1 s' WHERE id = %s"
 # What an operator would type into the fields that a form requires.
 TYPED = {"queue": "other", "run_at": "2h", "expires_at": "2h"}
-# The buttons of these paths are on no page of a single job, rule or operation in one database.
-ELSEWHERE = {
-    "/operations/hold",
-    "/operations/release",
-    "/operations/new/list",
-    "/operations/{operation_id}/missing",
-}
+STATES_TO_PREVIEW = (JobState.AVAILABLE, JobState.FAILED, JobState.COMPLETED)
+# These belong to the form above a preview, or need a fleet with an outage.
+ELSEWHERE = {"/operations/new/check", "/operations/new/list", "/operations/{operation_id}/missing"}
 
 
 @dataclass(frozen=True)
@@ -273,6 +273,19 @@ class Stage:
         await run_to_end(self.runner)
         return first if shows_first else f"/operations/{second['id']}"
 
+    async def operation_preview(self, kind: type[Kind]) -> str:
+        state = next(state for state in STATES_TO_PREVIEW if state in kind.eligible)
+        job = await self.job(state, is_letter=bool(kind.source.letters), tags=["acme"])
+        follow_up = FollowUp(
+            "", kind.name, JobFilter(ids=[int(job.rpartition("/")[2])]), kind.example()
+        )
+        return f"/operations/new?{urlencode(form_fields(follow_up))}"
+
+    async def rule_preview(self, action: str) -> str:
+        spec = {f"{action}.{name}": value for name, value in RULE_SPECS[action].items()}
+        query = {"q": f"queue:{self.queue()}", "action": action, "limit.rate": "5/s", **spec}
+        return f"/rules/new?{urlencode(query)}"
+
     async def _stop_others(self) -> None:
         """Stop the operations that earlier presses have left, so that the runner ignores them."""
         cursor = await self.world.conn.execute(
@@ -363,10 +376,30 @@ def operation_pages(stage: Stage) -> Iterator[tuple[str, Any]]:
     yield "operation that awaits an approval", awaiting_approval
 
 
+def preview_pages(stage: Stage) -> Iterator[tuple[str, Any]]:
+    for name, kind in KINDS.items():
+        if kind.eligible:
+            yield f"preview of {name}", partial(stage.operation_preview, kind)
+    for action in ACTIONS:
+        yield f"preview of a {action} rule", partial(stage.rule_preview, action)
+
+    async def under_a_policy(action: str) -> str:
+        await stage.client.set_approval_policy(more_than=1)
+        return await stage.rule_preview(action)
+
+    for action in ACTIONS:
+        yield f"preview of a {action} rule under a policy", partial(under_a_policy, action)
+
+
 @pytest.mark.parametrize(
     ("paths", "pages"),
-    [("/jobs/", job_pages), ("/rules/{id}", rule_pages), ("/operations/{", operation_pages)],
-    ids=["jobs", "rules", "operations"],
+    [
+        ("/jobs/", job_pages),
+        ("/rules/{id}", rule_pages),
+        ("/operations/{", operation_pages),
+        (("/rules/new", "/operations/new"), preview_pages),
+    ],
+    ids=["jobs", "rules", "operations", "previews"],
 )
 async def test_no_button_of_an_unchanged_page_is_refused(
     visit, pool, client, world, monkeypatch, *, paths, pages
