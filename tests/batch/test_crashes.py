@@ -57,7 +57,7 @@ def kill_at(monkeypatch: pytest.MonkeyPatch, statement: str, *, after: bool) -> 
 
 
 STATEMENTS = [
-    "run/next",
+    "run/lock_next",
     "records/transition",
     "run/begin_scan",
     "run/scan_deferred",

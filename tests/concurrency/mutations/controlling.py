@@ -19,27 +19,27 @@ PACED = (
 MUTATIONS = (
     Mutation(
         "a short operation passes those that have the places",
-        (Rewrite("run/next", "coalesce(passing, turn)", "turn"),),
+        (Rewrite("batch/waits", "coalesce(passing, turn)", "turn"),),
         turns.test_short_operation_passes_long_ones_without_counting_jobs,
     ),
     Mutation(
         "passing leaves half of the time to the operations that have the places",
-        (Rewrite("run/next", "WHERE %(may_pass)s AND", "WHERE (%(may_pass)s OR true) AND"),),
+        (Rewrite("batch/waits", "WHERE p_may_pass AND", "WHERE (p_may_pass OR true) AND"),),
         turns.test_stream_of_short_operations_does_not_starve_long_ones,
     ),
     Mutation(
         "an operation that finds many jobs waits for a place",
-        (Rewrite("run/next", "%(small_jobs)s,", "1000000 + %(small_jobs)s,"),),
+        (Rewrite("batch/waits", "p_small_jobs,", "1000000 + p_small_jobs,"),),
         turns.test_large_operation_changes_no_job_before_it_has_a_place,
     ),
     Mutation(
         "a pause waits for the running chunk",
-        (Rewrite("run/next", LOCK, ""),),
+        (Rewrite("batch/waits", LOCK, ""),),
         races.test_pause_waits_for_the_running_chunk,
     ),
     Mutation(
         "a step reads the operation's state under its lock",
-        (Rewrite("run/next", LOCK, ""),),
+        (Rewrite("batch/waits", LOCK, ""),),
         races.test_chunk_that_waited_for_a_pause_does_not_run,
     ),
     Mutation(
@@ -54,14 +54,14 @@ MUTATIONS = (
     ),
     Mutation(
         "a step checks for a hold after locking the switch",
-        (Rewrite("run/next", "h.released_at IS NULL", "false"),),
+        (Rewrite("batch/waits", "h.released_at IS NULL", "false"),),
         races.test_chunk_that_waited_for_a_hold_does_not_run,
     ),
     Mutation(
         "no operation is chosen during a hold",
         (
             Rewrite(
-                "run/next",
+                "batch/waits",
                 "NOT EXISTS (SELECT FROM awa.batch_operation_holds h WHERE h.released_at IS NULL)",
                 "true",
             ),
@@ -70,12 +70,12 @@ MUTATIONS = (
     ),
     Mutation(
         "a paused operation isn't chosen",
-        (Rewrite("run/next", "'running', 'cancelling'", "'running', 'paused', 'cancelling'"),),
+        (Rewrite("batch/waits", "'running', 'cancelling'", "'running', 'paused', 'cancelling'"),),
         races.test_leader_does_not_run_paused_operations,
     ),
     Mutation(
         "a chunk waits for the rate limit",
-        (Rewrite("run/next", PACE, "greatest(o.wait_until,"),),
+        (Rewrite("batch/waits", PACE, "greatest(o.wait_until,"),),
         races.test_chunk_waits_until_its_rate_limit_allows_it,
     ),
     Mutation(

@@ -118,8 +118,8 @@ async def enter(
         conn,
         (run.statement("run/by_index"), None),
         (run.statement("run/switch_shared"), None),
-        (run.statement("run/end_waits"), None),
-        (run.statement("run/next"), params),
+        (run.statement("awa.end_waits"), None),
+        (run.statement("run/lock_next"), params),
     )
     if not due_rows:
         return None

@@ -39,7 +39,7 @@ class TimeShares:
         self._used_chunks: dict[UUID, float] = {}
 
     def params(self) -> dict[str, Any]:
-        """Return the parameters of `run/next`."""
+        """Return the parameters of `awa.next_operation`."""
         used = {key: int(chunks) for key, chunks in self._used_chunks.items() if chunks >= 1}
         return {
             "side_by_side": self._concurrency,
