@@ -11,6 +11,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.query.filter import COMPARING_FIELDS, JobFilter
 from awa.core.query.sql import Predicate, compile_filter
+from awa.core.query.text_hints import MAY_BE_UNREADABLE
 from awa.core.units.formatting import quantity
 from awa.core.warning_codes import Code, Coded
 
@@ -26,7 +27,10 @@ def condition(job_filter: JobFilter, *, ids: bool = True) -> Predicate:
         name: path for name, path in full_filter.params.items() if name.endswith("_args_match")
     }
     unsure = sql.SQL(" OR ").join(
-        run.statement("request/is_unsure").format(path=sql.Placeholder(name)) for name in params
+        run.statement("request/is_unsure").format(
+            path=sql.Placeholder(name), may_be_unreadable=sql.SQL(MAY_BE_UNREADABLE)
+        )
+        for name in params
     )
     text = run.statement("request/is_unchecked").format(
         rest=rest.sql, unsure=unsure, filter=full_filter.sql

@@ -6,7 +6,9 @@ CASE WHEN ({rest}) IS NOT TRUE THEN false
 
 -- name: is_unsure
 -- Selects jobs `j` whose arguments can't be read, or for which the predicate {path} can't decide.
-awa.args_are_unchecked(j.args, awa.json_predicate({path}), %(f_parses_large)s)
+-- The call costs ten times as much as {may_be_unreadable}, which rules out most jobs.
+CASE WHEN {path}::text IS NOT NULL OR {may_be_unreadable}
+     THEN awa.args_are_unchecked(j.args, awa.json_predicate({path}), %(f_parses_large)s) END
 
 
 -- name: count_unchecked

@@ -30,8 +30,11 @@ async def begin(
     """Return the first cursor of the phase, or None if the filter doesn't need it."""
     if job_filter.args_in is None and (job_filter.ids_in is None or job_filter.ids is not None):
         return None
-    params = {"id": operation.id, "values": await listed_jobs.values_of(conn, job_filter)}
-    await run.count(conn, "run/unmatched_begin", params)
+    values = await listed_jobs.values_of(conn, job_filter)
+    first_item = {"id": operation.id, "after": 0, "rows": 1}
+    if len(values) == 1 and await run.value(conn, "run/last_of_items", first_item):
+        return None  # every item has that value
+    await run.count(conn, "run/unmatched_begin", {"id": operation.id, "values": values})
     return {"phase": PHASE, "id": (operation.scan_bound or 0) + 1}
 
 

@@ -19,7 +19,13 @@ from awa.core.query.filter import COMPARING_FIELDS, JobFilter
 from awa.core.query.listed import ArgsIn, key_of_json, length_of
 from awa.core.query.paths import METADATA_FIELDS, each_path, stored_path
 from awa.core.query.sql import ERRORED_FIELDS, LANE_FIELDS, RAW_FIELDS, Predicate, compile_filter
-from awa.core.query.text_hints import TextHint
+from awa.core.query.text_hints import (
+    HAS_HUGE_NUMBER,
+    IS_ENCODED,
+    IS_PLAIN,
+    MAY_BE_UNREADABLE,
+    TextHint,
+)
 from awa.core.query.ties import CANVAS, TIES
 
 # With more values, parsing the arguments is faster than searching their text for each.
@@ -37,12 +43,6 @@ _STABLE: Final = RAW_FIELDS | LANE_FIELDS | _KEYS | {"ids"}
 _NEGATABLE: Final = FIELDS.keys() - _KEYS - _ENDED - {"release", "anywhere"}
 
 _ARGS: Final = "j.args::text"
-# Parsing such arguments as json raises no error, and as jsonb only for a huge exponent. See
-# awa.args_are_unchecked.
-_IS_SHORT: Final = "pg_column_size(j.args) <= 4096 AND pg_column_compression(j.args) IS NULL"
-_IS_PLAIN: Final = rf"{_IS_SHORT} AND strpos({_ARGS}, E'\\u') = 0"
-_HAS_HUGE_NUMBER: Final = f"{_ARGS} ~ '[eE][-+]?[0-9]{{5}}'"
-_IS_ENCODED: Final = f"""{_ARGS} ^@ '{{"secret_body":'"""
 # The numbers that `awa.list_key` may write differently.
 _IS_RESPELT: Final = (
     "part LIKE ANY ('{%%.%%,%%e%%,%%E%%,-0}') AND part ~ '^-?[0-9]+[.eE][-+0-9eE]+$|^-0$'"
@@ -147,10 +147,9 @@ class _Builder:
             f" {job_filter.large_args is not None})"
         )
         if job_filter.args_match:
-            may_pass = f"NOT {may_read} OR {_IS_ENCODED} OR {self._path_hint('IS NOT FALSE')}"
+            may_pass = f"NOT {may_read} OR {IS_ENCODED} OR {self._path_hint('IS NOT FALSE')}"
             return _in_turn(may_pass, f"{exact} OR {unchecked}")
-        is_odd = f"NOT ({_IS_SHORT}) OR {_IS_ENCODED} OR {_HAS_HUGE_NUMBER}"
-        return f"({_in_turn(*hints, exact)} OR {_in_turn(is_odd, unchecked)})"
+        return f"({_in_turn(*hints, exact)} OR {_in_turn(MAY_BE_UNREADABLE, unchecked)})"
 
     def _metadata_hint(self, source: str, listed: ArgsIn) -> str:
         if listed["path"].count(".") > HINTED_MAX_DOTS:
@@ -189,7 +188,7 @@ class _Builder:
     def _at_path(self, path: list[str], condition: str) -> str:
         """Test the text `part` at a path. That is much faster without a handler for errors."""
         return (
-            f"CASE WHEN {_IS_PLAIN} THEN (SELECT {condition} OR {_IS_RESPELT}"
+            f"CASE WHEN {IS_PLAIN} THEN (SELECT {condition} OR {_IS_RESPELT}"
             f" FROM (SELECT j.args #>> {self._bind(path)}::text[] AS part OFFSET 0) p)"
             " ELSE true END"
         )
@@ -199,7 +198,7 @@ class _Builder:
         if predicate is None or _METHOD.search(predicate):  # methods can raise errors
             return "true"
         return (
-            f"CASE WHEN {_IS_PLAIN} AND NOT {_HAS_HUGE_NUMBER} THEN jsonb_path_match_tz("
+            f"CASE WHEN {IS_PLAIN} AND NOT {HAS_HUGE_NUMBER} THEN jsonb_path_match_tz("
             f"j.args::jsonb, awa.json_predicate(%(f_args_match)s), silent => true) {test}"
             " ELSE true END"
         )

@@ -15,6 +15,14 @@ Bind = Callable[[Any], str]
 # Patterns are cut, because PostgreSQL recurses for each wildcard.
 PATTERN_MAX_CHARS: Final = 100
 
+# Conditions on the arguments of a job `j`. Parsing plain ones as json raises no error, and as jsonb
+# only for a huge exponent. See awa.args_are_unchecked.
+_IS_SHORT: Final = "pg_column_size(j.args) <= 4096 AND pg_column_compression(j.args) IS NULL"
+IS_PLAIN: Final = rf"{_IS_SHORT} AND strpos(j.args::text, E'\\u') = 0"
+HAS_HUGE_NUMBER: Final = "j.args::text ~ '[eE][-+]?[0-9]{5}'"
+IS_ENCODED: Final = """j.args::text ^@ '{"secret_body":'"""
+MAY_BE_UNREADABLE: Final = f"NOT ({_IS_SHORT}) OR {IS_ENCODED} OR {HAS_HUGE_NUMBER}"
+
 _ESCAPED: Final = r'\x00-\x1f"\\/%'
 # `anywhere` reads %40 as @, and \n as a space. The lower case of these letters depends on the
 # locale or on their neighbours, or is shared with a letter outside of ASCII.

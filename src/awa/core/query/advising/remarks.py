@@ -378,6 +378,10 @@ async def _unknown_names(
 ) -> _Unknown:
     if not names:
         return _Unknown()
+    if noun == "kind" and len(names) == 1:
+        params = {"name": next(iter(names)), "max_rows": KNOWN_MAX_ROWS}
+        if await run.value(conn, "advising/is_common_kind", params):
+            return _Unknown()
     rows = await run.rows(conn, f"advising/known_{noun}s", {"max_rows": KNOWN_MAX_ROWS})
     existing = [row["name"] for row in rows]
     others = sorted(set(names).difference(existing))
@@ -395,9 +399,10 @@ async def _unknown_ids(conn: Connection, ids: list[int]) -> _Unknown:
 
 
 async def _unknown_argument(conn: Connection, path: str) -> _Unknown:
-    if not (
-        exists := await _if_quick(conn, "advising/unknown_argument", {"path": path}, NAMES_MAX_MS)
-    ):
+    params = {"path": path}
+    if not await _if_quick(conn, "advising/unknown_argument", params, NAMES_MAX_MS):
+        return _Unknown()
+    if not (exists := await _if_quick(conn, "advising/has_argument", params, NAMES_MAX_MS)):
         return _Unknown()
     if exists[0]:
         return _Unknown([path], has_other_type=True)

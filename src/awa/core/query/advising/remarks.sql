@@ -51,6 +51,16 @@ UNION SELECT k.kind
                        ORDER BY d.job_id LIMIT 4) k
 
 
+-- name: is_common_kind
+-- Returns whether a worker or a recent job has a kind. Unlike known_kinds, it ends at the first.
+-- bound: the newest max_rows jobs in lanes
+-- params: name, max_rows
+SELECT EXISTS (SELECT FROM awa.runtimes r WHERE r.state = 'alive' AND %(name)s = ANY (r.kinds))
+       OR EXISTS (SELECT FROM (SELECT e.kind FROM awa.ready_entries e
+                                ORDER BY e.job_id DESC LIMIT %(max_rows)s) recent
+                   WHERE recent.kind = %(name)s) AS is_common
+
+
 -- name: known_tags
 -- Returns the most frequent tags of recent jobs, each with one of its jobs.
 -- bound: the newest max_rows of each table
@@ -76,12 +86,19 @@ EXCEPT SELECT f.kind FROM awa.finished_jobs f WHERE f.kind = ANY (%(names)s::tex
 
 
 -- name: unknown_argument
--- Returns whether any job has a path, or no row if one has a value there that a list can match.
+-- Returns a row unless a job has a value at a path that a list can match.
+-- bound: the whole store; the caller sets a time limit
+-- params: path
+SELECT true WHERE NOT EXISTS (
+    SELECT FROM awa.jobs j WHERE awa.listed_key(j.args, %(path)s) IS NOT NULL)
+
+
+-- name: has_argument
+-- Returns whether any job has a value of any type at a path.
 -- bound: the whole store; the caller sets a time limit
 -- params: path
 SELECT EXISTS (SELECT FROM awa.jobs j
                 WHERE awa.readable_args(j.args) #> string_to_array(%(path)s, '.') IS NOT NULL)
- WHERE NOT EXISTS (SELECT FROM awa.jobs j WHERE awa.listed_key(j.args, %(path)s) IS NOT NULL)
 
 
 -- name: some_arguments
