@@ -166,8 +166,8 @@ BEGIN
     RETURN QUERY
     WITH matches AS MATERIALIZED (
         SELECT lane_seq, job_id, rule_id, value_key, action, is_done
-          FROM awa.rule_verdicts(p_lane, p_seqs, NULL,
-                                 ARRAY(SELECT rule.id FROM awa.enforced_rules rule))
+          FROM awa.rules_to_check(p_lane, p_seqs, NULL) checked,
+               awa.rule_verdicts(p_lane, checked.seqs, NULL, checked.rules)
          WHERE verdict
     )
     SELECT lane_seq, rule_id, coalesce(value_key, 0)

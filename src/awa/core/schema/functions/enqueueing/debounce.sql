@@ -3,7 +3,8 @@
 -- job, which a concurrency key keeps waiting. See docs/internals/tasks.md#debouncing.
 
 -- Adds a debounced job, or replaces the waiting one. Returns the same columns as awa.enqueue_many.
--- moves: nothing -> scheduled; the moves of awa.replace_holder and awa.cancel_superseded
+-- moves: nothing -> scheduled; the moves of awa.replace_holder, awa.supersede_holders and
+--        awa.cancel_superseded
 -- index: the indexes of the functions that it calls
 -- bound: one job, 1,000 tries; waits for open transactions that have called with the same key
 -- params: arguments and options, which have been checked; the result of awa.new_recipe
@@ -16,6 +17,7 @@ DECLARE
     job_key constant bytea := awa.held_key(p_recipe, o.queue);
     suffix constant text := awa.scope_suffix(p_recipe);
     no_job constant bigint := 0;
+    new_id bigint;  -- only if this call has superseded the holder
 BEGIN
     IF o.concurrency_key IS NULL THEN
         RAISE EXCEPTION 'a debounced job needs a concurrency key' USING ERRCODE = '22023';
@@ -31,11 +33,16 @@ BEGIN
         PERFORM awa.pause_point('debounce.before_key');
         job_id := awa.settle_key(job_key, no_job);
         PERFORM awa.pause_point('debounce.after_key');
+        IF job_id <> no_job AND EXISTS (SELECT FROM awa.about_to_stop(ARRAY[job_id])) THEN
+            new_id := nextval('awa.job_positions');
+            CONTINUE WHEN awa.supersede_holders(ARRAY[job_id], ARRAY[job_key], ARRAY[new_id]);
+            new_id := NULL;
+        END IF;
         created_at := clock_timestamp();
         o.run_at := created_at + awa.debounce_time(o, 'seconds');
         IF job_id = no_job THEN
             -- Drawn while the key is held, so that the later call has the higher id.
-            job_id := nextval('awa.job_positions');
+            job_id := coalesce(new_id, nextval('awa.job_positions'));
             UPDATE awa.unique_keys k SET job_id = enqueue_debounced.job_id WHERE k.key = job_key;
             PERFORM awa.insert_jobs(own_txid, created_at, ARRAY[job_id], ARRAY[p_recipe],
                                     ARRAY[p_args], ARRAY[o]);

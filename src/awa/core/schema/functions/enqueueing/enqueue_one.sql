@@ -1,5 +1,6 @@
 -- Adds one job, unless it is a duplicate. Returns the same columns as awa.enqueue_many.
--- moves: nothing -> available | scheduled; the moves of awa.replace_holder
+-- moves: nothing -> available | scheduled; the moves of awa.replace_holder and
+--        awa.supersede_holders
 -- index: unique_keys primary key, the indexes of awa.admit_new and awa.insert_jobs
 -- bound: one row; waits for transactions that are about to take or release the key, as any unique
 --        index does
@@ -45,6 +46,9 @@ BEGIN
             job_id := new_id; outcome := 'inserted'; state := new_state;
             RETURN;
         END IF;
+        IF o.unique_opts ->> 'on_conflict' IN ('ignore', 'replace') THEN
+            CONTINUE WHEN awa.supersede_holders(ARRAY[job_id], ARRAY[job_key], ARRAY[new_id]);
+        END IF;
         outcome := CASE
             WHEN o.unique_opts ->> 'on_conflict' = 'replace'
                 THEN awa.replace_holder(own_txid, job_id, job_key, p_args, o)
@@ -54,8 +58,11 @@ BEGIN
             outcome := CASE o.unique_opts ->> 'on_conflict' WHEN 'ignore' THEN 'ignored'
                                                             ELSE 'conflict' END;
         END IF;
-        IF outcome = 'ignored' AND p_keeps_waiting AND round < rounds_limit THEN
-            CONTINUE WHEN NOT awa.keep_waiting(ARRAY[job_id], ARRAY[job_key]);
+        IF outcome = 'ignored' AND round < rounds_limit THEN
+            -- An operation may have stopped the job since its key was read.
+            CONTINUE WHEN NOT CASE WHEN p_keeps_waiting
+                                   THEN awa.keep_waiting(ARRAY[job_id], ARRAY[job_key])
+                                   ELSE awa.hold_keys(ARRAY[job_id], ARRAY[job_key]) END;
         END IF;
         IF outcome <> 'again' THEN RETURN; END IF;
         PERFORM pg_sleep(0.01);

@@ -1,5 +1,5 @@
 -- Adds jobs for awa.enqueue_many if some are unique, but none asks to replace a duplicate.
--- moves: nothing -> available | scheduled
+-- moves: nothing -> available | scheduled; the moves of awa.supersede_holders
 -- index: unique_keys primary key, the indexes of awa.insert_jobs
 -- bound: the given rows
 -- params: as awa.enqueue_one, for several jobs
@@ -15,6 +15,7 @@ DECLARE
     started constant timestamptz := clock_timestamp();
     batch record;
     taken record;
+    ignored record;
 BEGIN
     SELECT array_agg(k.id ORDER BY k.ord) AS ids,
            array_agg(k.uniqueness ORDER BY k.ord) AS uniqueness_list,
@@ -29,15 +30,26 @@ BEGIN
               FROM ROWS FROM (unnest(p_args), unnest(p_options)) WITH ORDINALITY AS u(args)) k;
     FOR round IN 1 .. 100 LOOP
         taken := awa.take_keys_of_set(batch.ids, batch.uniqueness_list, batch.keys, batch.states);
-        EXIT WHEN NOT p_keeps_waiting OR (
-            SELECT awa.keep_waiting(array_agg(k.holder), array_agg(k.key))
-              FROM (SELECT t.key, t.holder FROM unnest(taken.keys, taken.holders) t(key, holder)
-                      -- A full join is never a nested loop.
-                      FULL JOIN ROWS FROM (unnest(batch.ids), unnest(batch.keys), unnest(p_options))
-                           AS u(id, key) ON u.key = t.key
-                     GROUP BY t.key, t.holder
-                    HAVING bool_and(t.holder <> u.id)
-                       AND bool_or(u.unique_opts ->> 'on_conflict' = 'ignore')) k) IS NOT FALSE;
+        SELECT array_agg(k.holder) FILTER (WHERE k.is_ignored) AS holders,
+               array_agg(k.key) FILTER (WHERE k.is_ignored) AS keys,
+               array_agg(k.first_id) FILTER (WHERE k.is_ignored) AS ids,
+               bool_or(k.is_rejected) AS has_conflict INTO ignored
+          FROM (SELECT t.key, t.holder, min(u.id) AS first_id,
+                       bool_and(t.holder <> u.id)
+                           AND bool_or(u.unique_opts ->> 'on_conflict' = 'ignore') AS is_ignored,
+                       bool_or(t.holder <> u.id AND u.unique_opts ->> 'on_conflict'
+                                                    IS DISTINCT FROM 'ignore') AS is_rejected
+                  FROM unnest(taken.keys, taken.holders) t(key, holder)
+                  -- A full join is never a nested loop.
+                  FULL JOIN ROWS FROM (unnest(batch.ids), unnest(batch.keys), unnest(p_options))
+                       AS u(id, key) ON u.key = t.key
+                 GROUP BY t.key, t.holder) k;
+        EXIT WHEN ignored.holders IS NULL;
+        IF NOT ignored.has_conflict THEN  -- otherwise, the set adds no job in a holder's place
+            CONTINUE WHEN awa.supersede_holders(ignored.holders, ignored.keys, ignored.ids);
+        END IF;
+        EXIT WHEN CASE WHEN p_keeps_waiting THEN awa.keep_waiting(ignored.holders, ignored.keys)
+                       ELSE awa.hold_keys(ignored.holders, ignored.keys) END;
     END LOOP;
     IF EXISTS (SELECT FROM awa.stranded_holders(
                    ARRAY(SELECT unnest(taken.holders) EXCEPT SELECT unnest(batch.ids)))) THEN
