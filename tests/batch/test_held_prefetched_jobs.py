@@ -8,6 +8,7 @@ from awa.batch.cli.preview import preview_text
 from awa.batch.preview.preview import preview
 from awa.batch.request import approval
 from awa.batch.run import steps
+from awa.batch.submit.drift import PlanDrifted
 from awa.batch.submit.submit import submit
 from awa.core.engine import confirm
 from tests.batch.kit import WORK, add_jobs, check_sums, run_to_end, value
@@ -85,3 +86,27 @@ async def test_returned_jobs_never_exceed_an_approval_policy(
     await run_to_end(runner)
     operation = await check_sums(conn, operation["id"])
     assert (operation["state"], operation["processed"]) == ("completed", changed)
+
+
+@pytest.mark.parametrize("waiting", [0, 3])
+async def test_announced_jobs_that_have_returned_are_not_drift(conn, world, runner, waiting):
+    await add_jobs(conn, waiting, priority=3)
+    await add_jobs(conn, 20, priority=1)
+    claimed = await world.claim(limit=20)
+    request = "cancel", WORK | {"state": "available"}, {}
+    seen = await preview(conn, *request)
+    await world.finish(claimed, "returned")
+    operation = await submit(conn, *request, plan_token=seen["plan_token"])
+    await run_to_end(runner)
+    assert (await check_sums(conn, operation["id"]))["processed"] == 20 + waiting
+
+
+async def test_announced_jobs_leave_no_room_for_others(conn, world):
+    others = await add_jobs(conn, 10, queue="other")
+    await add_jobs(conn, 21)
+    await world.claim(limit=20)
+    request = "cancel", {"queue": "default", "states": ["available", "scheduled"]}, {}
+    seen = await preview(conn, *request)
+    await world.move(others, "default")
+    with pytest.raises(PlanDrifted):
+        await submit(conn, *request, plan_token=seen["plan_token"])

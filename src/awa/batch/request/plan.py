@@ -68,6 +68,8 @@ class Count:
     """The jobs that will be skipped because of a tie. Only a preview counts them."""
     unchecked: int = 0
     """The other jobs, whose arguments the filter can't evaluate. Only a preview counts them."""
+    prefetched: int = 0
+    """The other jobs, which workers may hand back. Only a preview counts them."""
 
     @property
     def changing(self) -> int:
@@ -252,6 +254,7 @@ def seal(plan: Plan, secret: bytes) -> str:
         "u": plan.count.noop,
         "x": plan.count.skipped,
         "v": plan.count.unchecked,
+        "p": plan.count.prefetched,
         "q": plan.count.queues,
         "t": plan.count.states,
         "at": plan.made_at.timestamp(),
@@ -291,6 +294,7 @@ def unseal(token: object, secret: bytes) -> Plan:
             content["t"],
             skipped=content["x"],
             unchecked=content["v"],
+            prefetched=content.get("p", 0),  # release 2.0 issues tokens during a deploy
         ),
         made_at=datetime.fromtimestamp(content["at"], UTC),
         expires_at=datetime.fromtimestamp(content["to"], UTC),

@@ -5,15 +5,33 @@ start when the hold ends. So an operation with a hold also changes these jobs, a
 couldn't tell them from the jobs that have started.
 """
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from datetime import datetime
 
 from psycopg import sql
 
 from awa.batch.request.candidates import Candidates
-from awa.batch.request.plan import ParsedOperation
+from awa.batch.request.plan import Bound, ParsedOperation
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.states import JobState
+
+
+@dataclass(frozen=True, slots=True)
+class Prefetched:
+    """The number of jobs that a preview announces as perhaps prefetched, and their `Bound`."""
+
+    jobs: int = 0
+    last_id: int | None = None
+    last_at: datetime | None = None
+
+    def within(self, bound: Bound) -> Bound:
+        """Return a bound that includes these jobs, so that they don't count as later arrivals."""
+        return replace(
+            bound,
+            last_id=max(filter(None, [bound.last_id, self.last_id]), default=bound.last_id),
+            last_at=max(filter(None, [bound.last_at, self.last_at]), default=None),
+        )
 
 
 def candidates(operation: ParsedOperation, jobs: Candidates) -> Candidates | None:
@@ -32,10 +50,16 @@ def candidates(operation: ParsedOperation, jobs: Candidates) -> Candidates | Non
     return replace(jobs, jobs=claimed, params={**jobs.params, "among": jobs.among})
 
 
-async def count(conn: Connection, operation: ParsedOperation, jobs: Candidates) -> int:
-    """Return how many jobs an operation with the default hold can change besides `jobs`."""
+async def count(conn: Connection, operation: ParsedOperation, jobs: Candidates) -> Prefetched:
+    """Count the jobs that an operation with the default hold can change besides `jobs`."""
     claimed = candidates(operation, jobs)
     if claimed is None or not operation.spec.holds_by_default:
-        return 0
+        return Prefetched()
     (row,) = await claimed.read(conn, "request/count_claimed")
-    return int(row["jobs"])
+    return Prefetched(row["jobs"], row["last_id"], row["last_at"])
+
+
+async def handed_back(conn: Connection, announced: int, claimed: str | None) -> int:
+    """Return how many announced jobs may be back, if the multirange `claimed` has the others."""
+    still_claimed: int = await run.value(conn, "awa.positions_in", {"ranges": claimed or "{}"})
+    return max(0, announced - still_claimed)

@@ -42,9 +42,12 @@ BEGIN
                 idempotency_key, not_before, max_jobs,
                 coalesce(hold_jobs, awa.holds_by_default(op_kind, spec, NULL, max_jobs)),
                 hold_jobs IS NULL, awa.new_trial(op_kind, trial),
-                -- Only the leader can tell whether another operation takes its jobs away.
+                -- Only the leader can tell whether another operation takes its jobs away, and
+                -- whether they have ordering keys.
                 CASE WHEN op_kind = 'cancel' AND (not_before > now()) IS NOT TRUE
-                     THEN '{"checks_rivals": true}'::jsonb END)
+                     THEN '{"checks_rivals": true}'::jsonb
+                     WHEN hold_jobs IS NULL AND awa.holds_by_default(op_kind, spec, NULL, max_jobs)
+                     THEN '{"checks_order": true}' END)
         ON CONFLICT DO NOTHING RETURNING o.id
     )
     INSERT INTO awa.batch_operation_events (operation_id, actor, to_state, reason)

@@ -25,6 +25,7 @@ from awa.batch.request import (
     approval,
     compared_keys,
     indirect_stops,
+    ordering_keys,
     plan,
     prefetched,
     queue_limits,
@@ -108,18 +109,24 @@ class Submission:
     def _reading(self, conn: Connection) -> AbstractAsyncContextManager[None]:
         return self.candidates.reading(conn, self._max_ms, "nothing was submitted")
 
-    async def refuse_rivals(self, conn: Connection) -> None:
-        """Raise `Conflict` for a new cancellation whose jobs another operation is taking away.
+    async def refuse_harm(self, conn: Connection) -> None:
+        """Refuse a new operation that would lose its jobs to another one, or reorder them.
 
-        A start time decides its turn, and a repeated request returns the first operation.
+        A repeated request isn't checked, because it returns the first operation.
         """
         params = self.params
-        if params["op_kind"] != Cancel.name:
-            return
-        if (start := params["not_before"]) and start > await run.value(conn, "db/now"):
-            return
         if (key := params["idempotency_key"]) and await read.submitted_with(conn, key):
             return
+        if params["op_kind"] == Cancel.name:
+            await self._refuse_rivals(conn)
+        elif params["hold_jobs"] is None and params["max_jobs"] is None:
+            await ordering_keys.check(conn, self.request, self.candidates)
+
+    async def _refuse_rivals(self, conn: Connection) -> None:
+        """Raise `Conflict` for a cancellation whose jobs another operation is taking away."""
+        params = self.params
+        if (start := params["not_before"]) and start > await run.value(conn, "db/now"):
+            return  # the start time decides its turn
         decided = [*params["overtakes"], *self.request.options.get("follows", ())]
         await rivals.refuse(
             conn, self.request, self.candidates, params["priority"], decided=decided
@@ -132,7 +139,7 @@ class Submission:
 
         Under an approval policy, its jobs are counted. With `why`, it needs an approval anyway.
         """
-        await self.refuse_rivals(conn)
+        await self.refuse_harm(conn)
         return await self._under_policy(conn, partial(self.insert, plan_token=plan_token), why)
 
     async def record_part(
@@ -205,7 +212,7 @@ class Submission:
                 planned.check_fresh(now)
             counts, count = await self._bind(conn, recorded, planned)
             if not is_checked:
-                self._check_drift(planned, counts, count)
+                await self._check_drift(conn, planned, counts, count)
         return replace(recorded, counts=counts)
 
     async def _insert_row(self, conn: Connection) -> Recorded | None:
@@ -213,12 +220,16 @@ class Submission:
         row = await run.row(conn, "submit/submit", self.params)
         return None if row is None else Recorded(row["id"], row["hold_jobs"])
 
-    def _check_drift(self, planned: Plan, counts: list[Row], count: Count) -> None:
+    async def _check_drift(
+        self, conn: Connection, planned: Plan, counts: list[Row], count: Count
+    ) -> None:
         """Raise PlanDrifted if the stored jobs differ too much from the preview."""
         if self.subject.spec.get("also_ran"):  # every job of the undone operation is meant
             return
         limits = self.request.options.get("plan_limits") or PlanLimits()
         tolerance = limits.tolerance(planned.count.jobs)
+        if announced := planned.count.prefetched:  # those that are back aren't drift
+            tolerance += await prefetched.handed_back(conn, announced, counts[0]["claimed"])
         drift = drift_between(planned.count, count, tolerance)
         if drift and drift_between(planned.count, _not_run(counts, count), tolerance):
             raise PlanDrifted.of(drift)

@@ -318,7 +318,7 @@ class FleetSubmission:
                     return replace(checked, exists=True)
                 if tokens and name not in tokens:
                     return replace(checked, is_planned=False)
-                await submission.refuse_rivals(conn)
+                await submission.refuse_harm(conn)
                 recorded = await submission.insert(conn, tokens[name]) if tokens else None
                 params = submission.params
                 if has_policy or params["max_jobs"] is not None or params["trial"]:

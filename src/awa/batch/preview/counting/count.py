@@ -12,6 +12,7 @@ from awa.batch.request.candidates import Candidates, Counts
 from awa.batch.request.consequences.change import Change
 from awa.batch.request.descendants import count_descendants
 from awa.batch.request.plan import Bound, PlanSubject
+from awa.batch.request.prefetched import Prefetched
 from awa.batch.rows import Preview
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
@@ -46,18 +47,20 @@ async def count(
     plan_limits: PlanLimits | None,
     max_ms: int,
     unchecked: int = 0,
+    prefetched: Prefetched | None = None,
 ) -> Tally:
     """Count these jobs, and sign the counts as a plan token.
 
     `ineligible` receives the counted groups, and returns the other jobs by reason.
     """
+    prefetched = prefetched or Prefetched()
     async with jobs.reading(conn, max_ms, "nothing was changed"):
         totals = await _totals(conn, change, jobs)
         token, token_expires_at = await plan.make(
             conn,
             subject,
-            replace(totals.count, unchecked=unchecked),
-            totals.bound,
+            replace(totals.count, unchecked=unchecked, prefetched=prefetched.jobs),
+            prefetched.within(totals.bound),
             plan_limits or PlanLimits(),
         )
         descendants, why = await _count_for_policy(conn, subject, change, jobs)
@@ -80,7 +83,7 @@ async def count(
         "consequences": [],
         "descendants": descendants,
         "unchecked": unchecked,
-        "prefetched": 0,
+        "prefetched": prefetched.jobs,
         "reselected": again,
         "sample": first_jobs,
         "breakdown": {

@@ -72,6 +72,10 @@ async def count_selection(
     await queue_limits.check(conn, spec, operation.filter, is_rule=rule is not None)
     await compared_keys.check(conn, spec, operation.filter)
     ineligible = left_out.LeftOut(conn, spec, operation.filter, among)
+    claimed = None
+    if rule is None:
+        async with selection.jobs.reading(conn, max_ms, "nothing was changed"):
+            claimed = await prefetched.count(conn, operation, selection.jobs)
     counted = await count(
         conn,
         operation.subject,
@@ -81,11 +85,10 @@ async def count_selection(
         plan_limits=plan_limits,
         max_ms=max_ms,
         unchecked=selection.unchecked,
+        prefetched=claimed,
     )
     if rule is None:
-        async with selection.jobs.reading(conn, max_ms, "nothing was changed"):
-            claimed = await prefetched.count(conn, operation, selection.jobs)
-        counted = await _with_other_states(counted.having(prefetched=claimed), ineligible)
+        counted = await _with_other_states(counted, ineligible)
     if selection.unmatched is not None:
         counted = counted.having(unmatched=selection.unmatched)
 

@@ -45,6 +45,13 @@ BEGIN
     IF cardinality(awa.outside_lanes(p_ids, p_lanes)) > 0 THEN
         RETURN QUERY SELECT * FROM awa.relocate_deferred(awa.outside_lanes(p_ids, p_lanes),
                                                          p_queue, p_priority, p_before);
+        -- Held jobs that the move has freed (see awa.forget_hold) don't wait for the leader if they
+        -- have an ordering key. The jobs that were behind them in the lane would overtake them.
+        PERFORM awa.release_jobs(array_agg(d.job_id))
+           FROM (SELECT * FROM awa.deferred_jobs
+                  WHERE job_id = ANY (awa.outside_lanes(p_ids, p_lanes)) OFFSET 0) d
+          WHERE d.held_by = '00000000-0000-0000-0000-000000000000' AND d.route_shard IS NOT NULL
+         HAVING count(*) > 0;
     END IF;
 
     -- 3. Append the other jobs to their new lanes, and put tombstones on their old positions.

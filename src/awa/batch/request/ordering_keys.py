@@ -1,0 +1,45 @@
+"""Refuse an edit whose default hold would change the order of an ordering key.
+
+A worker parks each held job that it meets, and starts the jobs behind it.
+"""
+
+from typing import Final
+
+from awa.batch.kinds.effects import Effect
+from awa.batch.request import prefetched
+from awa.batch.request.candidates import Candidates
+from awa.batch.request.plan import ParsedOperation
+from awa.core.command import Command
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.errors import ValidationError, invalid_field
+from awa.core.query.filter import is_by_id
+
+SEARCH_MAX_MS: Final = 60_000
+
+
+async def check(conn: Connection, operation: ParsedOperation, jobs: Candidates) -> None:
+    """Raise `ValidationError` if the default hold of an edit would let jobs overtake its own."""
+    if not (operation.spec.holds_by_default and Effect.EDITS in operation.spec.effect):
+        return
+    async with (
+        conn.transaction(force_rollback=True),  # which restores the caller's time limit
+        jobs.reading(conn, SEARCH_MAX_MS, "nothing was changed"),
+    ):
+        await run.row(conn, "run/by_any_plan")
+        jobs = await jobs.narrowed(conn)
+        by_id = is_by_id(operation.filter)
+        for held in filter(None, [jobs, prefetched.candidates(operation, jobs)]):
+            if rows := await held.read(conn, "request/first_ordered_job", is_by_id=by_id):
+                raise _refusal(rows[0])
+
+
+def _refusal(job: Row) -> ValidationError:
+    to_pause = Command.of("queue", "pause").plus_name(job["queue"])
+    return invalid_field(
+        "hold_jobs",
+        f"job {job['id']} has an ordering key, and later jobs of that key could overtake it while "
+        "the edit holds it",
+        hint=f"pause its queue until the edit has ended: {to_pause}; or set hold_jobs to false, "
+        "which lets jobs start unchanged, or to true, which gives up their order",
+    )
