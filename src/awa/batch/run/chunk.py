@@ -25,6 +25,7 @@ from awa.core.db.run import Connection, Statement
 from awa.core.engine.maintaining.leases import Guard
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
+from awa.core.query.ties import for_chunk
 from awa.core.states import JobState
 from awa.core.support.waiting import Backoff
 
@@ -145,7 +146,7 @@ def change_statement(parsed: ParsedOperation, params: dict[str, Any]) -> Stateme
         kind_filter=kind_predicate.sql,
         skip_reason=sql.SQL(change.skip_reason),
         look_up_hint=sql.SQL(change.look_up_hint),
-        looked_up_reason=sql.SQL(change.looked_up_reason),
+        looked_up_reason=sql.SQL(for_chunk(change.looked_up_reason)),
         jobs=sql.Identifier("locked_jobs" if needs_rows else "locked_job_summaries"),
         whole_jobs=run.statement("run/jobs_of_items")
         if parsed.spec.jobs.has_history

@@ -7,32 +7,6 @@ SELECT j.id FROM (SELECT * FROM awa.job_places k WHERE k.id = ANY (ARRAY({chunk}
  WHERE j.run_at > %(due_at)s
 
 
--- name: end_waits
--- Ends the waits for operations that have changed their state, or no longer come first.
--- index: batch_operations_waiting, and the indexes of awa.still_waits
--- bound: the operations that wait; one call of awa.still_waits for most that wait for the same one
--- The next step compares them again. An operation that is locked keeps waiting until then.
--- A wait that continues for any operation of a priority (a null ID) needs no further check, unless
--- the awaited operation waits in turn for one that went first.
-WITH waits AS MATERIALIZED (
-    SELECT o.priority, o.waits_for, array_agg(o.id) AS ids FROM awa.batch_operations o
-     WHERE o.state IN ('pending', 'running', 'paused') AND o.waits_for IS NOT NULL
-     GROUP BY o.priority, o.waits_for
-), doubtful AS MATERIALIZED (
-    SELECT unnest(w.ids) AS id FROM waits w
-     WHERE NOT awa.still_waits(NULL, w.priority, w.waits_for)
-        OR (SELECT other.waits_for ? 'reason' FROM awa.batch_operations other
-             WHERE other.id = (w.waits_for ->> 'id')::uuid)
-)
-UPDATE awa.batch_operations b SET waits_for = NULL
- WHERE b.id = ANY (ARRAY(
-       SELECT o.id FROM awa.batch_operations o
-        WHERE o.id = ANY (ARRAY(SELECT id FROM doubtful))
-          AND o.state IN ('pending', 'running', 'paused') AND o.waits_for IS NOT NULL
-          AND NOT awa.still_waits(o.id, o.priority, o.waits_for)
-          FOR NO KEY UPDATE SKIP LOCKED))
-
-
 -- name: has_holds
 -- Returns whether a rule holds jobs, other than the rule of the operation's own hold_jobs.
 -- index: rules (created_at, id) WHERE ended_at IS NULL
@@ -115,7 +89,7 @@ SELECT %(id)s, unnest(%(overtaken)s::uuid[])
 
 
 -- name: wait_for
--- Makes the locked operation wait for another one, until run/end_waits ends that.
+-- Makes the locked operation wait for another one, until awa.end_waits ends that.
 -- params: id, other (its id, op_kind and state, and perhaps a reason or a warning)
 UPDATE awa.batch_operations SET waits_for = %(other)s, updated_at = clock_timestamp()
  WHERE id = %(id)s

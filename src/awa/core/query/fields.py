@@ -10,10 +10,19 @@ from typing import Any, Final
 from psycopg.types.json import Jsonb
 
 from awa.core.query.field import FilterField, Trait, Word
+from awa.core.query.text_hints import IS_PLAIN
 from awa.core.query.ties import COLUMNS as TIE_COLUMNS
 from awa.core.query.ties import columns_of
 
-ARG_KEY: Final = "awa.listed_key(j.args, %(f_args_in_path)s)"
+_LISTED_KEY: Final = "awa.listed_key(j.args, %(f_args_in_path)s)"
+# The call is slow, because it catches errors. Plain arguments need it only for an object, an array,
+# or a number that may have another spelling.
+ARG_KEY: Final = (
+    f"CASE WHEN {IS_PLAIN} THEN (SELECT CASE WHEN ascii(part) IN (91, 123)"
+    f" OR part ~ '^-?[0-9]+[.eE]|^-0$' THEN {_LISTED_KEY} ELSE part END"
+    " FROM (SELECT j.args #>> string_to_array(%(f_args_in_path)s, '.') AS part OFFSET 0) p)"
+    f" ELSE {_LISTED_KEY} END"
+)
 """The text of a job that `args_in` compares."""
 # A probe per job. For EXISTS, the planner may read the whole list for each chunk.
 IN_LIST: Final = (

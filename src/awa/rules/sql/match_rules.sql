@@ -39,8 +39,8 @@ LANGUAGE sql IMMUTABLE RETURN CASE p_set
         'tags_any', 'tags_none', 'text']
     WHEN 'ties' THEN ARRAY['callback', 'cancelled', 'chained', 'checkpointed', 'child',
         'compensation', 'copied', 'copy', 'debounced', 'duplicate', 'expiring', 'grouped',
-        'halting', 'held', 'interrupted', 'labelled', 'later', 'limited', 'ordered', 'sequential',
-        'started', 'tick', 'unique']
+        'halting', 'held', 'interrupted', 'labelled', 'later', 'limited', 'ordered', 'overtaken',
+        'sequential', 'started', 'tick', 'unique']
     -- end generated
 END;
 

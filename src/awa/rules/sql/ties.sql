@@ -318,6 +318,10 @@ BEGIN
                WHEN 'limited' THEN (awa.stored_keys(j.id)).concurrency_key IS NOT NULL
                WHEN 'sequential' THEN j.metadata ? '_awa_sequential'
                WHEN 'halting' THEN (j.state = 'failed' AND j.metadata -> '_awa_sequential' = 'true')
+               WHEN 'overtaken' THEN CASE WHEN j.state = 'failed'
+                   AND (SELECT f.concurrency_limit FROM awa.finished_jobs f
+                   WHERE f.job_id = j.id) = 1
+                   THEN j.id <@ (SELECT awa.overtaken_jobs(NULL)) ELSE false END
                WHEN 'ordered' THEN (awa.stored_keys(j.id)).route_shard IS NOT NULL
                -- end generated
                END);
