@@ -2,11 +2,13 @@
 
 import math
 from typing import Any
+from unittest.mock import Mock
 
 import psycopg
 import pytest
 
 import awa
+from awa.batch.request.plan import ParsedOperation
 from awa.batch.request.records import read as batch
 from awa.batch.run.runner import Runner
 from awa.batch.submit.submit import submit
@@ -94,3 +96,29 @@ async def test_chunk_reads_only_its_own_jobs_from_a_lane_without_statistics(
         )
         assert changed == 50
         assert await value(conn, read) - before < 1_000
+
+
+def test_command_parses_its_request_once_and_repeats_no_advice(
+    awa: Any, rows: Any, sent: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rows("SELECT awa.enqueue('work', queue => 'mail')")
+    parse = Mock(wraps=ParsedOperation.parse)
+    monkeypatch.setattr(ParsedOperation, "parse", parse)
+    ran = awa("bulk", "move", "queue:mail kind:work", "--to", "slow", "--yes")
+    assert rows("SELECT confirmed FROM awa.batch_operations") == [(1,)]
+    assert parse.call_count == 1
+    assert sum("advising/known_" in message for message in sent) == 1  # for the new queue
+    assert "slow does not exist" in ran.out
+    # A program sees no preview, so its result has the warnings.
+    ran = awa("--json", "bulk", "move", "queue:mial", "--to", "slow", "--yes")
+    assert any("'mail'" in warning for warning in ran.document["warnings"])
+
+
+@pytest.mark.parametrize(("user", "unmatched"), [(7, []), (8, ["8"])])
+async def test_single_value_is_searched_again_only_if_it_has_no_item(
+    conn: Conn, runner: Runner, sent: list[str], user: int, unmatched: list[str]
+) -> None:
+    await conn.execute("""SELECT awa.enqueue('work', '{"user": 7}')""")
+    await operate(conn, runner, "cancel", {}, {"args_in": {"path": "user", "values": [user]}})
+    assert await value(conn, "SELECT ARRAY(SELECT value FROM awa.unmatched_values)") == unmatched
+    assert any("run/unmatched_page" in message for message in sent) == bool(unmatched)

@@ -120,7 +120,7 @@ SELECT o.id,
   FROM active o
  WHERE o.state = 'cancelling'
     OR (o.is_early IS NOT TRUE
-        -- The next step ends all other waits for operations, with run/end_waits.
+        -- The next step ends all other waits for operations, with awa.end_waits.
         AND NOT awa.still_waits(o.id, o.priority, o.waits_for)
         -- A request for an approval waits until it expires.
         AND (o.approval ->> 'state' = 'requested' AND o.wait_until > now()) IS NOT TRUE

@@ -18,7 +18,7 @@ from awa.core.query import prefilter
 from awa.core.query.filter import NOT_IN_EXCLUSIONS, TIMES, JobFilter
 from awa.core.query.finding import suspects, walk
 from awa.core.query.prefilter import compile_prefilter
-from awa.core.query.sql import compile_filter
+from awa.core.query.sql import ARG_KEY, compile_filter
 from awa.core.query.ties import TIES
 from awa.core.states import JobState
 from tests.batch.kinds.states import jobs_in_every_state
@@ -279,3 +279,18 @@ async def test_wide_search_by_end_looks_up_few_attempts(conn, world, monkeypatch
         found = await suspects.narrow(conn, JobFilter.parse(fields))
         assert await selected(conn, found.predicate, found.jobs) == set(ids)
         assert await value(conn, calls) < len(ids)
+
+
+async def test_inlined_key_of_an_argument_equals_the_result_of_the_function(conn):
+    values = [
+        *("17", "17.0", "17.50", "1.7e1", "1E2", "-0", "-17", "1e999999", "true", "null"),
+        *('"17"', '"17.0"', '"-0"', '"1e2"', '""', '"true"', '"[x"', '"{y"', '"a\\"b\\n"'),
+        *('"\\u00e9"', '"\\u0000"', '"\\ud800"', "[1]", '{"b": 1}', json.dumps("x" * 9_000)),
+    ]
+    documents = [f'{{"a": {value}}}' for value in values] + ["[]", "1", '{"a": 1, "a": 2}']
+    statement = f"""
+        SELECT j.args::text FROM unnest(%(documents)s::text[]::json[]) j(args)
+         WHERE {ARG_KEY} IS DISTINCT FROM awa.listed_key(j.args, %(f_args_in_path)s)"""
+    for path in ("a", "a.b", "a.0"):
+        params = {"documents": documents, "f_args_in_path": path}
+        assert await run.rows_of(conn, statement, params) == []

@@ -1,5 +1,6 @@
 """The options that all commands for submitting an operation share."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field, make_dataclass
 from datetime import datetime
 from functools import partial
@@ -9,7 +10,7 @@ import typer
 
 from awa.batch.request.options import OPTIONS, SubmitOptions
 from awa.batch.request.trial import SAMPLE_MAX_JOBS, read_trial
-from awa.core.checks import check_reason
+from awa.core.checks import PRIORITY_DEFAULT, check_reason
 from awa.toolkit.cli.flags import Yes
 from awa.toolkit.cli.values import start_time, wrong
 
@@ -99,3 +100,19 @@ class SubmitFlags(Flags):
             raise wrong("--min-success", "--min-success needs --trial N")
         trial = None if self.trial is None else read_trial(self.trial, self.min_success)
         return Flags.options(self) | {"hold_jobs": self.hold_jobs, "trial": trial}
+
+
+def given_again(params: Mapping[str, Any]) -> list[str]:
+    """Return the words that repeat the options of a command, for the command of a kind."""
+    words = []
+    for name in (*_DERIVED, "trial", "min_success"):
+        value = params.get(name)
+        if name == "priority" and value not in (None, PRIORITY_DEFAULT):
+            words += ["--operation-priority", str(value)]
+        elif name != "priority" and value:
+            words += [f"--{name.replace('_', '-')}", str(value)]
+    if (hold := params.get("hold_jobs")) is not None:
+        words.append("--hold-jobs" if hold else "--no-hold-jobs")
+    if params.get("dead_letters") == "skip":
+        words += ["--dead-letters", "skip"]
+    return words

@@ -13,7 +13,7 @@ import typer
 
 from awa.batch import kinds, service
 from awa.batch.cli.equivalent_command import bulk_words
-from awa.batch.cli.flags import All, Flags, SubmitFlags
+from awa.batch.cli.flags import All, Flags, SubmitFlags, given_again
 from awa.batch.cli.lists import save_unmatched
 from awa.batch.cli.preview import preview_page
 from awa.batch.cli.questions import ask, ask_separately, within
@@ -46,7 +46,7 @@ from awa.toolkit.cli.values import checked_object
 _EXAMPLE: Final = next(iter(KINDS.values()))
 # With --yes, nobody is there to repeat the command if older jobs begin to match.
 PREVIEWS_MAX: Final = 3
-_PREVIEWED: Final[Sequence[str]] = ("max_jobs", "max_rows_per_second", "priority")
+_PREVIEWED: Final[Sequence[str]] = ("max_jobs", "max_rows_per_second", "priority", "hold_jobs")
 _IN_DOUBT: Final = "Interrupted. It may have been submitted; check with: awa bulk list"
 
 OpKind = Annotated[
@@ -111,9 +111,7 @@ def submit_command(
     """Return the command that submits an operation with the options of this command."""
     selection, options = selection_again(context, operation.filter)
     words = bulk_words(operation.spec.name, selection, spec, context.params.get("reason"))
-    command = Command.of(*words, *options)
-    if context.params.get("hold_jobs") is False:
-        command = command.plus("--no-hold-jobs")
+    command = Command.of(*words, *options, *given_again(context.params))
     return command.plus("--all") if operation.filter.is_empty() else command
 
 

@@ -151,8 +151,13 @@ async def whole_preview(
     """
     databases = as_databases(target)
     parts = gathered.check().results
-    name_check = await remarks.check(databases, search, without=databases.keys() - parts.keys())
     counted = {name: part.counted for name, part in parts.items()}
+    name_check = await remarks.check(
+        databases,
+        search,
+        without=databases.keys() - parts.keys(),
+        counted=[tally.summary["breakdown"] for tally in counted.values()],
+    )
     if name_check.matches_nothing:  # so there was nothing to count
         for name, tally in counted.items():
             counted[name] = tally.having(ineligible={}, uncounted_states=[])

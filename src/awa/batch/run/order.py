@@ -51,7 +51,7 @@ WENT_FIRST: Final = "went_first"
 
 
 class Neighbour(TypedDict):
-    """Another active or paused operation, as `run/next` returns it."""
+    """Another active or paused operation, as `awa.next_operation` returns it."""
 
     id: str
     op_kind: str

@@ -6,7 +6,6 @@ from typing import Annotated, Any, Final, Literal
 
 import typer
 
-from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.formats.files import File
 from awa.core.lists.list_files import ListReader
 from awa.core.query.filter import JobFilter
@@ -16,10 +15,6 @@ from awa.toolkit.cli.values import wrong
 
 _option: Final = partial(typer.Option, rich_help_panel="A list in a file")
 _READ: Final = "list_read"
-_LIMITS: Final = (
-    *("max_jobs", "trial", "min_success", "hold_jobs"),
-    *("max_rows_per_second", "not_before", "reason"),
-)
 
 UnmatchedFile = Annotated[
     str | None,
@@ -74,8 +69,9 @@ class ListFlags:
 def selection_again(
     context: typer.Context, job_filter: JobFilter
 ) -> tuple[dict[str, Any] | str, list[str]]:
-    """Return the filter (or `@file`) and the options that select the same jobs again, with the
-    same limits. A list stays in its file.
+    """Return the filter (or `@file`) and the options that select the same jobs again.
+
+    A list stays in its file.
     """
     fields = job_filter.to_json()
     words = []
@@ -86,13 +82,6 @@ def selection_again(
         elif value is not None:
             words += [f"--{name.replace('_', '-')}", value]
             fields.pop({"ids_from": "ids", "values_from": "args_in"}.get(name, ""), None)
-    for name in _LIMITS:
-        if value := context.params.get(name):
-            words += [f"--{name.replace('_', '-')}", *([] if value is True else [str(value)])]
-    if (priority := context.params.get("priority", PRIORITY_DEFAULT)) != PRIORITY_DEFAULT:
-        words += ["--operation-priority", str(priority)]
-    if context.params.get("dead_letters") == "skip":
-        words += ["--dead-letters", "skip"]
     text = context.params.get("filter_") or ""
     return text if text.startswith("@") else fields, words
 

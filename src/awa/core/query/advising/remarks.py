@@ -107,13 +107,20 @@ async def check(
     spec: Mapping[str, Any] | None = None,
     *,
     without: Collection[str] = (),
+    counted: Iterable[Mapping[str, Mapping[str, int]]] = (),
 ) -> Checked:
-    """As `about`, and also return whether the names rule out every job."""
+    """As `about`, and also return whether the names rule out every job.
+
+    `counted` has numbers of jobs by queue and by kind. Their names need no lookup.
+    """
     job_filter = JobFilter.parse(filter)
     queue = (spec or {}).get("queue")
     named = (job_filter, *job_filter.exclusions)
     queues = [name for part in named for name in (part.queue, *(part.queues or ())) if name]
     kinds = [name for part in named for name in (part.kind, *(part.kinds or ())) if name]
+    for jobs_by in counted:
+        queues = [name for name in queues if not jobs_by["queue"].get(name)]
+        kinds = [name for name in kinds if not jobs_by["kind"].get(name)]
     path = job_filter.args_in["path"] if job_filter.args_in else None
     of_release = await _about_release(target, job_filter.release, without=without)
     has_names = queues or kinds or job_filter.ids or queue or path or job_filter.args_contains
