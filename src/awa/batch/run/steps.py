@@ -23,6 +23,7 @@ from awa.batch.request import (
     compared_keys,
     indirect_stops,
     missing_step,
+    ordering_keys,
     queue_limits,
     rivals,
 )
@@ -162,6 +163,8 @@ async def begin(conn: Connection, operation: BatchOperation, context: StepContex
     try:  # SQL doesn't check this, and the limits or the workers may have changed since
         await queue_limits.check(conn, parsed.spec, parsed.filter)
         await compared_keys.check(conn, parsed.spec, parsed.filter)
+        if operation.cursor.get("checks_order"):
+            await ordering_keys.check(conn, parsed, candidates(parsed.spec, parsed.filter))
     except ValidationError as problem:
         await context.fail(conn, operation, f"{problem.message}; {problem.hint}")
         return
