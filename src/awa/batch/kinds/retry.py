@@ -85,6 +85,8 @@ class Retry(Kind):
         "didn't complete will run again.",
         "expired": "The time in `expires` has passed for {expired} of the selected workflows. "
         "Running them again removes that limit.",
+        "overtaken": "This also retries {overtaken} that a later job of the same kind and "
+        "concurrency key has overtaken. If their order matters, retry only the other children.",
         "letters": "The dead letter queue has {letters} of the selected workflows. A dead letter "
         "stays failed, so its workflow would see the failure again. Retry it first: "
         "{retry_letters}",
