@@ -62,6 +62,7 @@ _REASONS: Final = {
     "kept_job_ended": "the job to keep has failed or was cancelled",
     "no_longer_duplicate": "no longer a duplicate",
     "duplicate": "its work was left to another job",
+    "later_call": "the job of a later call",
     "compensation": "an on_cancel job",
     "forgotten": "previous values unknown",
     "was_cancelled": "cancelled, perhaps on purpose",
