@@ -63,7 +63,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a response to an ended attempt is rejected as over",
-        (Rewrite("ending/callbacks", "NOT is_waiting AND NOT awa.attempt_is_open(c)", "false"),),
+        (Rewrite("ending/callbacks", "is_waiting OR awa.attempt_is_open(c)", "true"),),
         test_callback_races.test_rescued_attempt_cannot_start_to_wait_for_its_callback,
     ),
     Mutation(
