@@ -98,8 +98,13 @@ LANGUAGE sql STABLE BEGIN ATOMIC
                WHEN 'key' THEN ARRAY[job.concurrency_key]
                WHEN 'awaits' THEN ARRAY(SELECT signal #>> '{}' FROM jsonb_path_query(
                    job.metadata, '$._awa_awaits.signals[*]') signal)
-               WHEN 'arg' THEN CASE WHEN awa.args_are_small(job.args)
-                                    THEN ARRAY[awa.listed_key(job.args, substr(p_noun, 5))] END
+               -- Only escapes can make #>> raise an error, and it is much faster than the function.
+               WHEN 'arg' THEN ARRAY[CASE
+                   WHEN NOT awa.args_are_small(job.args) THEN NULL
+                   WHEN strpos(job.args::text, chr(92)) > 0
+                   THEN awa.listed_key(job.args, substr(p_noun, 5))
+                   ELSE substring(job.args #>> string_to_array(substr(p_noun, 5), '.')
+                                  FROM '^[^[{].*') END]
                ELSE ARRAY[awa.metadata_key(job.metadata, awa.metadata_path(p_noun))] END)
       FROM (SELECT job_id, tags, concurrency_key, metadata, args FROM awa.deferred_jobs
             UNION ALL SELECT job_id, tags, concurrency_key, metadata, args FROM awa.finished_jobs
@@ -149,6 +154,7 @@ RETURNS TABLE (noun text, name text)
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_custom_plan AS $$
 DECLARE
     unseen text[];
+    seen_names refcursor;
 BEGIN
     RETURN QUERY
     SELECT typed.* FROM awa.excluded_names(p_filter) typed
@@ -162,11 +168,15 @@ BEGIN
          WHERE typed.noun NOT IN ('kind', 'queue') AND typed.name ~ '[^0-9[:punct:][:space:]]'
          GROUP BY typed.noun
     LOOP
-        FOR name IN SELECT seen.name FROM awa.stored_values(noun) seen WHERE seen.name = ANY (unseen)
-        LOOP
+        -- A FOR loop fetches ahead, so it would read on after the only job with a name.
+        OPEN seen_names NO SCROLL FOR
+        SELECT seen.name FROM awa.stored_values(noun) seen WHERE seen.name = ANY (unseen);
+        WHILE unseen <> '{}' LOOP
+            FETCH seen_names INTO name;
+            EXIT WHEN NOT FOUND;
             unseen := array_remove(unseen, name);
-            EXIT WHEN unseen = '{}';
         END LOOP;
+        CLOSE seen_names;
         RETURN QUERY SELECT noun, unnest(unseen[:25]);
     END LOOP;
 END $$;
