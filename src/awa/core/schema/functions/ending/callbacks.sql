@@ -203,7 +203,7 @@ BEGIN
         SELECT FROM awa.batch_operations operation
          CROSS JOIN LATERAL awa.item_of(operation.id, p_callback.job_id) item
          WHERE operation.submitted_at <= job.finalized_at
-           AND awa.kind_is(coalesce(operation.spec ->> 'op_kind', operation.op_kind), 'cancels')
+           AND coalesce(operation.spec ->> 'op_kind', operation.op_kind) = 'cancel'
            AND item.before @> waited AND (item.processed_at < job.finalized_at) IS NOT TRUE);
 END $$;
 
