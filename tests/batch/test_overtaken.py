@@ -6,6 +6,7 @@ import pytest
 
 from awa.batch.preview.preview import preview
 from awa.batch.submit.submit import submit
+from awa.testing import drain
 from tests.batch.kit import check_sums, operate, run_to_end
 
 pytestmark = pytest.mark.storage
@@ -136,3 +137,21 @@ async def test_retry_of_a_single_job_warns(client, world, caplog):
         await client.retry(stale)
     assert "overtaken" in caplog.text
     assert await world.state(stale) == "available"
+
+
+async def test_retry_of_a_workflow_counts_its_overtaken_children(client):
+    @client.task(concurrency_key="document", max_attempts=1)
+    async def index(version: int) -> None:
+        if version == 1:
+            raise ConnectionError
+
+    @client.workflow
+    async def reindex() -> None:
+        await index.run(1)
+
+    await reindex.enqueue()
+    await drain(client)
+    assert "overtaken" not in str(await client.bulk.retry("kind:reindex", preview=True))
+    await index.enqueue(2)
+    await drain(client)
+    assert "overtaken" in str(await client.bulk.retry("kind:reindex", preview=True))
