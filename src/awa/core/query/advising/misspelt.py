@@ -167,7 +167,8 @@ def _names_in(part: dict[str, Any], noun: str) -> list[Any]:
     if path:
         listed = part.get(FIELD_OF_SOURCE[source], {})
         return listed.get("values", []) if listed.get("path") == path else []
-    names = next((part[field] for field in _FIELDS.get(noun, ()) if field in part), [])
+    given = (part[field] for field in _FIELDS.get(noun, ()) if field in part)
+    names: str | list[str] = next(given, [])
     return [names] if isinstance(names, str) else names
 
 
@@ -178,7 +179,7 @@ def _search_with(job_filter: JobFilter, typo: _Typo, replacement: list[str]) -> 
         return [new for name in names for new in (replacement if name == typo.typed else [name])]
 
     given = job_filter.to_json()
-    fields = given | {"exclude": []}
+    fields: dict[str, Any] = given | {"exclude": []}
     if typo.noun == "tag":
         fields["tags_none"] = replaced(given["tags_none"])
     for part in given.get("exclude", ()):
