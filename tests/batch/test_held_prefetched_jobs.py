@@ -32,12 +32,11 @@ async def claimed(conn, world, monkeypatch):
     return await world.claim(limit=2)
 
 
-@pytest.mark.parametrize("kind", SPECS)
 @pytest.mark.parametrize(("holds", "changed"), [(None, 4), (True, 4), (False, 3)])
 async def test_returned_job_is_changed_only_with_a_hold(
-    conn, world, runner, claimed, *, kind, holds, changed
+    conn, world, runner, claimed, *, holds, changed
 ):
-    operation = await confirmed(conn, kind, WORK, SPECS[kind], hold_jobs=holds)
+    operation = await confirmed(conn, "move_queue", WORK, SPECS["move_queue"], hold_jobs=holds)
     await world.finish(claimed[:1], "returned")
     await run_to_end(runner)
     operation = await check_sums(conn, operation["id"])

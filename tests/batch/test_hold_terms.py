@@ -76,6 +76,15 @@ async def test_claim_checks_only_the_hold_with_the_id_of_a_job(conn, world):
     assert await world.claim_ids() == [free]
 
 
+async def test_holds_by_error_are_checked_only_for_a_job_that_has_failed(conn, world):
+    await add_jobs(conn, 1)
+    for text in ("boom", "other"):
+        await cancel(conn, {"kind": "work", "error_contains": text})
+    assert await value(conn, CHECKED) == 0
+    await conn.execute("""UPDATE awa.ready_entries SET errors = '[{"error": "boom"}]'""")
+    assert await world.claim_ids() == []
+
+
 async def test_hold_covers_a_job_whose_arguments_are_too_large_to_read(conn, world):
     await enqueue_one(conn, new_job(args_json='{"user": 2, "text": "%s"}' % ("x" * 1_100_000)))
     await cancel(conn, {"args_in": {"path": "user", "values": [1]}})

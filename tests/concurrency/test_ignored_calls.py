@@ -2,7 +2,7 @@
 
 import pytest
 
-from awa.core.engine.inserting.enqueue import enqueue_many
+from awa.core.engine.inserting.enqueue import enqueue_many, enqueue_one
 from tests.concurrency.stage import Actor, Stage
 from tests.fixtures.engine import new_job
 
@@ -80,6 +80,16 @@ async def test_call_takes_the_key_that_a_claim_has_just_released(stage: Stage, s
         assert await start(worker) == jobs
     assert await start(worker) == called.result()
     assert not set(jobs) & set(called.result())
+
+
+async def test_call_takes_the_key_of_a_job_that_was_just_cancelled(stage: Stage):
+    worker, producer = await stage.actors(2)
+    jobs = await call(worker)
+    duplicate = new_job("k", '{"n": 0}', unique_opts={"on_conflict": "ignore"})
+    calling = enqueue_one(producer.conn, duplicate, alone=True)
+    async with producer.stopped_at("supersede.before_search", calling) as called:
+        await worker.cancel(jobs)
+    assert await start(worker) == [called.result().job_id]
 
 
 @SIZES

@@ -94,7 +94,11 @@ MUTATIONS = (
                 "no_job constant bigint := 0;",
                 "no_job constant bigint := nextval('awa.job_positions');",
             ),
-            Rewrite("enqueueing/debounce", "job_id := nextval('awa.job_positions');", ""),
+            Rewrite(
+                "enqueueing/debounce",
+                "job_id := coalesce(new_id, nextval('awa.job_positions'));",
+                "",
+            ),
         ),
         races.test_later_call_has_the_higher_id_although_it_began_first,
     ),

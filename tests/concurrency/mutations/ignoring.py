@@ -31,8 +31,15 @@ MUTATIONS = (
     without(
         "an ignored call checks the key again after the lock",
         partial(races.test_call_takes_the_key_that_a_claim_has_just_released, size=1),
-        "CONTINUE WHEN NOT awa.keep_waiting",
-        "PERFORM awa.keep_waiting",
+        "CONTINUE WHEN NOT CASE WHEN p_keeps_waiting",
+        "PERFORM CASE WHEN p_keeps_waiting",
+        file="enqueueing/enqueue_one",
+    ),
+    without(
+        "a call outside a transaction checks the key again before it is ignored",
+        races.test_call_takes_the_key_of_a_job_that_was_just_cancelled,
+        "ELSE awa.hold_keys(ARRAY[job_id], ARRAY[job_key])",
+        "ELSE true",
         file="enqueueing/enqueue_one",
     ),
     without(

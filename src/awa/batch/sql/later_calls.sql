@@ -15,12 +15,12 @@ SELECT id, op_kind, state, filter, spec, confirmed, started_at,
    AND (awa.kind_is(op_kind, 'cancels') OR op_kind = 'erase'
         OR undo_of IS NOT NULL AND awa.holds_by_default(op_kind, spec, undo_of, NULL));
 
--- Returns those of the given jobs that operations are about to stop, with these operations. Keeps no
--- lock on a partition.
+-- Returns those of the given jobs that operations are about to stop, with these operations. Keeps
+-- no lock on a partition.
 -- index: the indexes of awa.stopping_operations, awa.rules_to_check, awa.rule_verdicts and
 --        awa.item_of; primary keys of confirmed_jobs and announced_skips; ready_entries (job_id)
 -- bound: the given jobs, times the operations that have no hold or whose hold can match them
--- An operation has confirmed its jobs, or has listed them as items. Before that, its hold knows them.
+-- Until an operation has confirmed its jobs or listed them as items, only its hold knows them.
 CREATE OR REPLACE FUNCTION awa.about_to_stop(p_jobs bigint[])
 RETURNS TABLE (job_id bigint, operation_id uuid)
 LANGUAGE plpgsql VOLATILE
@@ -83,14 +83,15 @@ END $$;
 -- index: the indexes of awa.about_to_stop and awa.supersede_holder
 -- bound: the given jobs
 -- params: the holders, their keys, and the ids of the new jobs that will take these keys
-CREATE OR REPLACE FUNCTION awa.supersede_holders(p_holders bigint[], p_keys bytea[], p_jobs bigint[])
-RETURNS boolean
+CREATE OR REPLACE FUNCTION awa.supersede_holders(p_holders bigint[], p_keys bytea[],
+                                                 p_jobs bigint[]) RETURNS boolean
 LANGUAGE plpgsql VOLATILE STRICT AS $$
 DECLARE
     locks_until constant timestamptz := clock_timestamp() + interval '0.25 s';
     stop record;
     has_freed boolean := false;
 BEGIN
+    PERFORM awa.pause_point('supersede.before_search');
     FOR stop IN
         SELECT call.holder, call.key, call.job, array_agg(stopped.operation_id) AS operations
           FROM unnest(p_holders, p_keys, p_jobs) call(holder, key, job)
@@ -128,14 +129,14 @@ DECLARE
     job awa.deferred_jobs;
 BEGIN
     SELECT bool_or(is_decided) AS is_decided,
-           bool_or(is_decided AND (op_kind = 'erase' OR spec @> '{"running": true}')) AS ends_attempt,
+           bool_or(is_decided AND (op_kind = 'erase' OR spec @> '{"running": true}'))
+               AS ends_attempt,
            -- An erasure by these fields might no longer find a job that has been cancelled.
            bool_or(op_kind = 'erase' AND filter ?| '{state,states,ties,ties_none,exclude,awaits,'
                    'error_contains,error_fingerprint,failed_at_gte,failed_at_lt}') AS needs_job
       INTO stop FROM awa.stopping_operations WHERE id = ANY (p_operations);
     IF stop.is_decided IS NULL THEN RETURN false; END IF;  -- they have ended meanwhile
     LOOP
-        PERFORM awa.pause_point('supersede.before_lock');
         SELECT * INTO place FROM awa.lock_holder(p_holder);
         why_not := CASE WHEN NOT FOUND THEN awa.explain_holder(p_holder) END;
         EXIT WHEN why_not IS DISTINCT FROM 'locked' OR clock_timestamp() > p_locks_until;

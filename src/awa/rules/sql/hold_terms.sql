@@ -27,9 +27,9 @@ LANGUAGE sql STABLE AS $$
         UNION ALL
         -- A predicate that is a single comparison, as PostgreSQL prints it.
         SELECT parts[1], parts[2]::jsonb
-          FROM regexp_match((p_filter ->> 'args_match')::jsonpath::text,
-                            '^[(]([$](?:[.]"[[:alnum:]_]+")+) == ("[[:alnum:] @.:_-]*"|-?[0-9]+)[)]$')
-               parts
+          FROM regexp_match(
+                   (p_filter ->> 'args_match')::jsonpath::text,
+                   '^[(]([$](?:[.]"[[:alnum:]_]+")+) == ("[[:alnum:] @.:_-]*"|-?[0-9]+)[)]$') parts
     )
     SELECT 1, source.prefix || (listed ->> 'path'),
            CASE WHEN jsonb_typeof(listed -> 'values') = 'array'
@@ -51,6 +51,8 @@ LANGUAGE sql STABLE AS $$
         (3, 'tag', parsed.tags_any),
         (3, 'tag_prefix:' || length(parsed.tag_prefix), ARRAY[parsed.tag_prefix]),
         (4, 'child', ARRAY[CASE WHEN parsed.workflow_id IS NOT NULL THEN 'true' END]),
+        (4, 'errors', ARRAY[CASE WHEN num_nonnulls(parsed.error_contains, parsed.error_fingerprint,
+                                                   parsed.errored_at_gte) > 0 THEN 'true' END]),
         (5, 'kind', coalesce(parsed.kinds, ARRAY[parsed.kind]))) term(rank, name, term_values)
      WHERE cardinality(array_remove(term.term_values, NULL)) > 0
     UNION ALL
@@ -61,8 +63,8 @@ LANGUAGE sql STABLE AS $$
      WHERE jsonb_typeof(queues) IN ('string', 'array');
 $$;
 
--- Stores the term of a hold that the fewest other holds share, or its ids. A hold with too many
--- values gets none. The hashes go when it ends, because they would confirm a guess of a value.
+-- Stores the term of a hold that the fewest other holds share, or its ids. Terms with too many
+-- values don't count. The hashes go when the hold ends, because they would confirm a guess.
 -- index: rules_by_term_hash
 CREATE OR REPLACE FUNCTION awa.choose_term() RETURNS trigger
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = on AS $$
@@ -78,8 +80,11 @@ BEGIN
            LATERAL (SELECT ARRAY(SELECT awa.term_hash(term.name, value)
                                    FROM unnest(term.term_values) value)) hashed(hashes)
      WHERE new.ended_at IS NULL AND cardinality(term.term_values) <= values_max
-     ORDER BY (SELECT count(*) FROM awa.rules other
-                WHERE other.term_hashes && hashes AND other.id <> new.id), term.rank, term.name
+     -- All holds share the value of these two terms, but few jobs have it.
+     ORDER BY CASE WHEN term.name IN ('child', 'errors') THEN 0 ELSE (
+                   SELECT count(*) FROM awa.rules other
+                    WHERE other.term_hashes && hashes AND other.id <> new.id) END,
+              term.rank, term.name
      LIMIT 1;
     IF new.term_name ~ '^(arg|json):' THEN  -- a hold covers the jobs that it can't evaluate
         new.term_hashes := new.term_hashes || awa.term_hash(new.term_name, NULL);
@@ -127,7 +132,7 @@ BEGIN
           FROM names WHERE names.name IS NOT NULL
     ), jobs AS MATERIALIZED (
         SELECT entry.job_id, entry.lane_seq, entry.kind, entry.tags, entry.args, entry.metadata,
-               entry.concurrency_key, entry.parent_step,
+               entry.concurrency_key, entry.parent_step, entry.errors,
                (SELECT lane.queue FROM awa.lanes lane WHERE lane.lane_id = p_lane) AS queue
           FROM unnest(p_seqs) span
          CROSS JOIN LATERAL (SELECT * FROM awa.ready_entries stored
@@ -136,7 +141,8 @@ BEGIN
                               ORDER BY stored.lane_seq OFFSET 0) entry
         UNION ALL
         SELECT deferred.job_id, NULL, deferred.kind, deferred.tags, deferred.args,
-               deferred.metadata, deferred.concurrency_key, deferred.parent_step, deferred.queue
+               deferred.metadata, deferred.concurrency_key, deferred.parent_step, deferred.errors,
+               deferred.queue
           FROM unnest(p_deferred) given(id)
          CROSS JOIN LATERAL (SELECT * FROM awa.deferred_jobs stored
                               WHERE stored.job_id = given.id OFFSET 0) deferred
@@ -160,6 +166,7 @@ BEGIN
                    THEN ARRAY[left(jobs.concurrency_key, term.operand::int)]
                WHEN term.field = 'child' THEN ARRAY[(jobs.parent_step IS NOT NULL
                    OR jobs.metadata ?| '{_awa_parent,_awa_compensates}')::text]
+               WHEN term.field = 'errors' THEN ARRAY[(jobs.errors <> '[]')::text]
                WHEN term.field IN ('context', 'meta')
                    THEN ARRAY[awa.metadata_key(jobs.metadata, awa.metadata_path(term.name))]
                WHEN NOT awa.args_are_small(jobs.args) THEN '{NULL}'
