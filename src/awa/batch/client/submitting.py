@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, TypeAlias, Unpack
 from uuid import UUID
 
-from awa.batch.request.options import OperationOptions, SubmitOptions
 from awa.batch.rows import Operation, Preview
 from awa.core import lazy
 from awa.toolkit.client import ClientBase
@@ -14,6 +13,7 @@ from awa.toolkit.client import ClientBase
 if TYPE_CHECKING:
     from awa.batch.client import omissions
     from awa.batch.preview import preview
+    from awa.batch.request.options import OperationOptions, SubmitOptions
     from awa.batch.submit import continuation, submit, undo
     from awa.core.query.filter import JobFilter
     from awa.core.warning_codes import with_plain_warnings
@@ -26,6 +26,8 @@ else:
     continuation = lazy.module("awa.batch.submit.continuation")
     submit = lazy.module("awa.batch.submit.submit")
     undo = lazy.module("awa.batch.submit.undo")
+    OperationOptions = lazy.hint("awa.batch.request.options", "OperationOptions")
+    SubmitOptions = lazy.hint("awa.batch.request.options", "SubmitOptions")
     JobFilter = lazy.hint("awa.core.query.filter", "JobFilter")
 
 Filter: TypeAlias = JobFilter | Mapping[str, Any] | str | None

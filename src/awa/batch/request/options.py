@@ -10,12 +10,11 @@ from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Annotated, Any, Final, TypedDict, cast
+from typing import Annotated, Any, Final, TypedDict, cast
 from uuid import UUID
 
 from awa.batch.request import holds
 from awa.batch.rows import Operation
-from awa.core import lazy
 from awa.core.checks import (
     JOB_ID_MAX,
     PRIORITY_DEFAULT,
@@ -29,12 +28,8 @@ from awa.core.checks import (
 )
 from awa.core.errors import invalid_field, invalid_fields
 from awa.core.options import Option, check_run_at, options_of
+from awa.core.pydantic_errors import unknown_field
 from awa.core.settings import PlanLimits
-
-if TYPE_CHECKING:
-    from awa.core.pydantic_errors import unknown_field
-else:  # creating a client must not load pydantic
-    unknown_field = lazy.name("awa.core.pydantic_errors", "unknown_field")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
