@@ -34,12 +34,12 @@ MUTATIONS = (
     ),
     Mutation(
         "a pause waits for the running chunk",
-        (Rewrite("batch/waits", LOCK, ""),),
+        (Rewrite("batch/waits", f"{LOCK}) locked", ") locked"),),
         races.test_pause_waits_for_the_running_chunk,
     ),
     Mutation(
         "a step reads the operation's state under its lock",
-        (Rewrite("batch/waits", LOCK, ""),),
+        (Rewrite("batch/waits", f"{LOCK}) locked", ") locked"),),
         races.test_chunk_that_waited_for_a_pause_does_not_run,
     ),
     Mutation(
