@@ -286,7 +286,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
         """Set, remove or rename arguments of the jobs of a search.
 
         Arguments are set, removed or renamed. The jobs keep their ID, state and history. It selects
-        jobs in these states: scheduled, available, retryable, failed, cancelled.
+        jobs in these states: scheduled, available, running, retryable, failed, cancelled.
 
         Args:
             filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter` or a mapping.
@@ -917,8 +917,8 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
     ) -> OperationResult | PreviewResult:
         """Change or remove the concurrency limit of the waiting jobs of a search.
 
-        Waiting jobs get a new concurrency limit, or lose their key. Running jobs don't change. It
-        selects jobs in these states: scheduled, available, retryable.
+        Waiting jobs get a new concurrency limit, or lose their key. Attempts aren't stopped. It
+        selects jobs in these states: scheduled, available, running, retryable.
 
         Args:
             filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter` or a mapping.
@@ -968,7 +968,7 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
         """Change the kind of the jobs of a search, after their task was renamed.
 
         Another task runs the jobs. They keep their id, state, arguments and history. It selects
-        jobs in these states: scheduled, available, retryable, failed, cancelled.
+        jobs in these states: scheduled, available, running, retryable, failed, cancelled.
 
         Args:
             filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter` or a mapping.
