@@ -1,10 +1,9 @@
-"""Moving a chunk of similar jobs as a whole has the same result as moving them job by job."""
+"""A move and its undo keep what its jobs share, and what differs between them."""
 
 from typing import Any
 
 import pytest
 
-from awa.batch.run import chunk
 from awa.batch.run.runner import Runner
 from awa.queues import service as queues
 from tests.batch.kit import (
@@ -27,12 +26,6 @@ MISPLACED_ITEMS = """
             WHERE (r.job_id, r.lane_id, r.lane_seq) = (i.job_id, i.lane_id, i.lane_seq)
               AND r.slot = i.slot AND r.lane_seq <> r.job_id)
 """
-
-
-@pytest.fixture(autouse=True, params=["whole", "job by job"])
-def _both_ways(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    if request.param == "job by job":
-        monkeypatch.setattr(chunk, "ALIKE", {})
 
 
 async def moved_and_restored(conn: Conn, runner: Runner) -> None:

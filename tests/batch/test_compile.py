@@ -155,11 +155,10 @@ async def rechecked(conn: Conn, job_filter: dict[str, Any], ids: list[int]) -> l
         whole_jobs=sql.SQL("locked_jobs"),
         apply=apply,
         jobs=sql.SQL("locked_job_summaries" if predicate.asks_for_places_only else "locked_jobs"),
-        alike=run.statement("run/none_alike"),
     )
     submitted = await submit(conn, "set_priority", job_filter, {"priority": 1}, allow_all=True)
     add = (
-        "INSERT INTO awa.batch_operation_items (operation_id, job_id) SELECT %s, "
+        "INSERT INTO awa.batch_operation_blocks (operation_id, first_id) SELECT %s, "
         "unnest(%s::bigint[])"
     )
     params: dict[str, Any] = {

@@ -59,14 +59,15 @@ async def test_expired_operation_is_deleted_with_its_items_totals_and_events(
 async def test_deletion_of_an_operation_continues_in_the_next_run(
     conn: Conn, runner: Runner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(retention, "CHUNK_ITEMS", 4)
-    operation = await done(conn, runner, 10, "a")
+    monkeypatch.setattr(retention, "CHUNK_ITEMS", 60)
+    operation = await done(conn, runner, 150, "a")
     expired = operation["retention_until"]
-    assert await retention.delete_expired(conn, expired) == 4
-    assert (await left(conn))[:2] == (1, 6)
-    assert await retention.delete_expired(conn, expired) == 4
-    assert (await left(conn))[:2] == (1, 2)
-    assert await retention.delete_expired(conn, expired) == 3
+    assert await retention.delete_expired(conn, expired) == 60
+    operations, items, *_ = await left(conn)
+    assert operations == 1
+    assert 0 < items <= 90  # whole blocks are deleted
+    while await retention.delete_expired(conn, expired) == 60:
+        pass
     assert await left(conn) == (0, 0, 0, 0)
     assert await retention.delete_expired(conn, expired) == 0
 

@@ -230,7 +230,7 @@ async def test_late_jobs_that_become_pending_during_the_scan_are_listed_once(
     for phase in ("window", "late", "owed"):
         listed, _ = await walk(conn, operation_id, size=1, before={phase: claim_around_them})
         assert set(late) <= set(listed), phase
-        await conn.execute("DELETE FROM awa.batch_operation_items")
+        await conn.execute("DELETE FROM awa.batch_operation_blocks")
 
 
 async def test_job_that_is_late_for_the_window_and_then_pending_is_listed(
@@ -314,7 +314,7 @@ async def test_jobs_found_twice_count_only_once_towards_max_jobs(conn: Conn, pla
     where: dict[str, Any] = {"ids": ids} if place == "ids" else {"queue": "a"}
     operation_id = await begin(conn, where, max_jobs=3)
     await conn.execute(
-        "INSERT INTO awa.batch_operation_items (operation_id, job_id) SELECT %s, "
+        "INSERT INTO awa.batch_operation_blocks (operation_id, first_id) SELECT %s, "
         "unnest(%s::bigint[])",
         [operation_id, ids[:2]],
     )

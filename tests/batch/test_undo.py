@@ -343,7 +343,7 @@ async def test_undo_completes_if_items_of_the_operation_were_deleted(
         assert await runner.step()
         begun = await batch_read.get(conn, begun["id"])
     await conn.execute(
-        "DELETE FROM awa.batch_operation_items WHERE operation_id = %s", [moved["id"]]
+        "DELETE FROM awa.batch_operation_blocks WHERE operation_id = %s", [moved["id"]]
     )
     await run_to_end(runner)
     assert (await check_sums(conn, begun["id"]))["totals"] == {"skipped": {"forgotten": 2}}

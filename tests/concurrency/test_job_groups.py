@@ -148,7 +148,7 @@ async def test_job_that_an_operation_has_reached_leaves_its_group(stage: Stage) 
     reached, *_ = await add(actor, ['{"tenant": 7}'] * COPIES, {})
     await submit(actor.conn, "cancel", {"args_in": among("tenant", "7")}, {}, hold_jobs=True)
     await actor.conn.execute(
-        "INSERT INTO awa.batch_operation_items (operation_id, job_id, state)"
+        "INSERT INTO awa.batch_operation_blocks (operation_id, first_id, state)"
         " SELECT id, %s, 'skipped' FROM awa.batch_operations",
         [reached],
     )

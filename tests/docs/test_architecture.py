@@ -71,14 +71,8 @@ async def test_tour_names_the_functions_of_a_move_and_its_undo(conn, client, fun
 
     (move,) = await client.list_batch_operations()
     called = await functions_called_by(await client.bulk.undo(move, preview=True))
-    named = named_in(UNDO) | named_in(MOVE) - {"relocate_alike"}
+    named = named_in(UNDO) | named_in(MOVE)
     assert called & moving <= named <= called
-
-
-async def test_move_of_jobs_in_two_lanes_takes_the_general_step(conn, client, functions_called_by):
-    await add_jobs(conn, 3, priority=1)
-    await add_jobs(conn, 3, priority=2)
-    assert "relocate" in await functions_called_by(await preview_move(client))
 
 
 async def test_tour_names_the_functions_of_a_claim_that_passes_a_flood(world):

@@ -41,7 +41,7 @@ ACTIONS = {
     ],
     "read the secret of plan tokens": ["TABLE awa.plan_secret"],
     "truncate old partitions": ["TRUNCATE awa.job_results_0"],
-    "rewrite the items of operations": ["UPDATE awa.batch_operation_items SET reason = 'x'"],
+    "rewrite the items of operations": ["UPDATE awa.batch_operation_blocks SET reason = 'x'"],
     "rewrite the audit trail": [
         "UPDATE awa.batch_operations SET max_jobs = 1",
         "UPDATE awa.batch_operation_events SET actor = 'eve'",
@@ -110,9 +110,8 @@ async def test_operator_cannot_change_an_operation_without_a_trace(granted: str)
         assert await client.drain_queue("default") == 1
         for change in ("processed = 0", "started_at = now()", "retention_until = now()"):
             assert not may(granted, "operator", f"UPDATE awa.batch_operations SET {change}")
-        assert (await conn.execute("UPDATE awa.pending_items SET reason = 'x'")).rowcount == 0
         await conn.execute("""
-            DELETE FROM awa.batch_operation_items;
+            DELETE FROM awa.batch_operation_blocks;
             SELECT awa.submit_batch_operation('cancel', '{"queue": "q"}', '{}');
             UPDATE awa.batch_operations SET state = 'cancelling' WHERE state = 'pending';
             INSERT INTO awa.batch_operation_events (id, operation_id, actor, to_state, reason)

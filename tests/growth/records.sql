@@ -57,7 +57,7 @@ INSERT INTO awa.batch_operations (id, op_kind, filter, spec, state, submitted_at
                                   finalized_at, retention_until, total_matched, processed)
 SELECT uuid, 'cancel', '{"queue": "default"}', '{}', 'completed', in_quarter, in_quarter,
        in_quarter, in_quarter + interval '90 days', 1, 1 FROM old;
-INSERT INTO awa.batch_operation_items (operation_id, job_id, state)
+INSERT INTO awa.batch_operation_blocks (operation_id, first_id, state)
 SELECT uuid, id + 4, 'processed' FROM old;
 INSERT INTO awa.batch_operation_events (operation_id, at, actor, to_state)
 SELECT uuid, in_quarter, 'ada', 'completed' FROM old;

@@ -85,7 +85,7 @@ async def test_history_shows_the_operations_that_included_the_job(world: World) 
     await world.conn.execute(
         "WITH o AS (INSERT INTO awa.batch_operations (op_kind, filter, spec, state, submitted_by)"
         " VALUES ('move_queue', '{}', '{\"queue\": \"z\"}', 'completed', 'ada') RETURNING id)"
-        " INSERT INTO awa.batch_operation_items (operation_id, job_id, state, reason, processed_at)"
+        " INSERT INTO awa.batch_operation_blocks (operation_id, first_id, state, reason, processed_at)"
         " SELECT id, %s, 'skipped', 'claimed', clock_timestamp() FROM o",
         (job_id,),
     )

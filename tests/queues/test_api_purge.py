@@ -21,7 +21,7 @@ async def ended(api: httpx.AsyncClient, conn: AsyncConnection[Any], at: str, ite
         (at, "2090-01-01", found),
     )
     await conn.execute(
-        "INSERT INTO awa.batch_operation_items (operation_id, job_id) SELECT %s, "
+        "INSERT INTO awa.batch_operation_blocks (operation_id, first_id) SELECT %s, "
         "generate_series(1, %s)",
         (found, items),
     )

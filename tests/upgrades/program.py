@@ -1,8 +1,8 @@
 """A program that uses most of Awa. Two versions of Awa run it on one schema.
 
-It takes one argument: `use` runs everything once, `enqueue` only adds jobs, and `work` runs a
-worker until stdin is closed. The database is in AWA_DATABASE_URL. It may only use public names that
-both versions have.
+It takes one argument: `use` runs everything once, `use-jobs` leaves out the bulk operations,
+`enqueue` only adds jobs, and `work` runs a worker until stdin is closed. The database is in
+AWA_DATABASE_URL. It may only use public names that both versions have.
 """
 
 import asyncio
@@ -152,19 +152,24 @@ async def operate() -> None:
     assert (await client.get_job(later.id)).queue == "idle"
     assert await client.drain_queue("idle") == 21
     assert (await client.list_jobs(tag="b"))[0].state == "cancelled"
-    await ended(await client.trigger_cron_job("nightly"), "completed")
 
 
-async def use() -> None:
-    """Run everything once."""
+async def use_jobs() -> None:
+    """Run everything that needs no bulk operation."""
     await client.start([("default", 10)])
     for job in await enqueue():
         await ended(job, "completed")
     await work()
-    await operate()
+    await ended(await client.trigger_cron_job("nightly"), "completed")
     health = await client.health_check()
     assert health["healthy"], health
     await client.queue_stats()
+
+
+async def use() -> None:
+    """Run everything once."""
+    await use_jobs()
+    await operate()
 
 
 async def serve() -> None:
@@ -177,7 +182,7 @@ async def serve() -> None:
 async def main(action: str) -> None:
     """Run one of the actions."""
     async with client:
-        await {"use": use, "enqueue": enqueue, "work": serve}[action]()
+        await {"use": use, "use-jobs": use_jobs, "enqueue": enqueue, "work": serve}[action]()
 
 
 if __name__ == "__main__":

@@ -29,11 +29,12 @@ async def fetch(conn, statement, params=None):
 
 
 async def contents(conn):
-    """Return the rows of all tables and of the view of jobs."""
+    """Return the rows of all tables, and of the views of jobs and items."""
     names = await fetch(
         conn,
         "SELECT relname FROM pg_class WHERE relnamespace = 'awa'::regnamespace"
-        " AND (relkind = 'r' OR relname = 'jobs') AND relname <> ALL (%s)",
+        " AND (relkind = 'r' OR relname IN ('jobs', 'batch_operation_items'))"
+        " AND relname <> ALL (%s)",
         [list(REPLACED)],
     )
     query = sql.SQL("SELECT to_jsonb(t) FROM awa.{} t")

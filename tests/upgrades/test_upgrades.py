@@ -26,9 +26,12 @@ def test_older_program_works_beside_a_newer_worker(older: OnDatabase, database_u
 
 @pytest.mark.long
 def test_newer_program_works_beside_an_older_worker(older: OnDatabase, database_url: str) -> None:
-    """The older worker is started after the migration, and runs maintenance."""
+    """The older worker is started after the migration, and runs maintenance.
+
+    Bulk operations wait for a newer leader.
+    """
     with older(database_url).working():
-        newer(database_url).run(str(PROGRAM), "use")
+        newer(database_url).run(str(PROGRAM), "use-jobs")
 
 
 @pytest.mark.long
@@ -42,4 +45,4 @@ def test_older_schema_can_be_migrated_while_programs_of_both_versions_use_it(
         after.migrate()
         assert before.migrate() == []
         assert after.migrate() == []
-        after.run(str(PROGRAM), "use")
+        after.run(str(PROGRAM), "use-jobs")

@@ -105,15 +105,13 @@ SELECT count(*) FILTER (WHERE fits) AS jobs, max(p.id) FILTER (WHERE fits) AS la
 
 -- name: export_edited
 -- Returns the jobs in a range of ids whose arguments were edited.
--- index: batch_operation_items and job_changes primary keys
+-- index: batch_operation_blocks and job_changes primary keys
 -- bound: the operations, and the range for each edit
 -- params: after, upto
 SELECT ARRAY(
-    SELECT i.job_id FROM awa.batch_operations o CROSS JOIN LATERAL (
-           SELECT k.job_id FROM awa.batch_operation_items k
-            WHERE k.operation_id = o.id AND k.job_id > %(after)s AND k.job_id <= %(upto)s
-              AND k.state = 'processed' OFFSET 0) i
-     WHERE o.op_kind = 'edit_args'
+    SELECT i.job_id
+      FROM awa.batch_operations o, awa.items_between(o.id, %(after)s::bigint + 1, %(upto)s) i
+     WHERE o.op_kind = 'edit_args' AND i.state = 'processed'
     UNION
     SELECT c.job_id FROM awa.job_changes c
      WHERE c.job_id > %(after)s AND c.job_id <= %(upto)s AND starts_with(c.change, 'edited'))

@@ -8,7 +8,7 @@ SELECT c.at, c.change, c.actor, c.login FROM awa.job_changes c WHERE c.job_id = 
 
 -- name: job_operations
 -- Returns the batch operations that included this job, newest first.
--- index: batch_operations (submitted_at, id), batch_operation_items primary key
+-- index: batch_operations (submitted_at, id), batch_operation_blocks primary key
 -- bound: one probe for each of the newest looked_max operations; returns max_rows
 -- params: id, looked_max, max_rows
 SELECT o.id, o.op_kind, o.spec, o.submitted_by, o.submitted_at, o.reason, i.state AS outcome,
@@ -18,8 +18,7 @@ SELECT o.id, o.op_kind, o.spec, o.submitted_by, o.submitted_at, o.reason, i.stat
          ORDER BY e.id LIMIT 1) AS login
   FROM (SELECT b.* FROM awa.batch_operations b ORDER BY b.submitted_at DESC, b.id DESC
          LIMIT %(looked_max)s) o
- CROSS JOIN LATERAL (SELECT k.* FROM awa.batch_operation_items k WHERE k.operation_id = o.id
-                        AND k.job_id = %(id)s OFFSET 0) i
+ CROSS JOIN awa.item_of(o.id, %(id)s) i
  ORDER BY o.submitted_at DESC, o.id DESC
  LIMIT %(max_rows)s
 

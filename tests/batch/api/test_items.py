@@ -38,7 +38,7 @@ async def operation(api: httpx.AsyncClient, conn: AsyncConnection[Any]) -> str:
     operation_id: str = (await api.post("/api/batch-ops", json=MOVE)).json()["id"]
     async with conn.cursor() as cursor:
         await cursor.executemany(
-            "INSERT INTO awa.batch_operation_items (operation_id, job_id, state, reason, error, "
+            "INSERT INTO awa.batch_operation_blocks (operation_id, first_id, state, reason, error, "
             "processed_at)"
             " VALUES (%s, %s, 'errored', 'unexpected', %s, %s)",
             [
@@ -47,7 +47,7 @@ async def operation(api: httpx.AsyncClient, conn: AsyncConnection[Any]) -> str:
             ],
         )
     await conn.execute(
-        "INSERT INTO awa.batch_operation_items (operation_id, job_id, state, processed_at, before)"
+        "INSERT INTO awa.batch_operation_blocks (operation_id, first_id, state, processed_at, before)"
         " VALUES (%s, 100, 'processed', %s, %s)",
         (operation_id, PROCESSED_AT, '{"queue": "email"}'),
     )
@@ -158,10 +158,10 @@ async def test_report_can_contain_the_current_state_of_the_jobs(
         "day')"
     )
     first, second = await cursor.fetchone() or (0, 0)
-    await conn.execute("DELETE FROM awa.batch_operation_items")
+    await conn.execute("DELETE FROM awa.batch_operation_blocks")
     for job_id in (first, second, 4_711):
         await conn.execute(
-            "INSERT INTO awa.batch_operation_items (operation_id, job_id, state) VALUES (%s, %s, "
+            "INSERT INTO awa.batch_operation_blocks (operation_id, first_id, state) VALUES (%s, %s, "
             "'processed')",
             (operation, job_id),
         )

@@ -99,7 +99,7 @@ async def test_a_dump_has_nothing_of_jobs_with_a_long_history(
     assert await found() >= {
         *("ready_entries", "deferred_jobs", "finished_jobs", "dlq_entries", "job_results"),
         *("attempts", "callbacks", "owed_follow_ups", "handler_stacks", "concurrency_admissions"),
-        *("batch_operations", "batch_operation_items", "rules", "list_values"),
+        *("batch_operations", "batch_operation_blocks", "rules", "list_values"),
     }
 
     seen = await preview(conn, "erase", HERS, {})

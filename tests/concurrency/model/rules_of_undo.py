@@ -35,10 +35,10 @@ PUT_BACK = (
     "SELECT r.* FROM awa.undo_changes(%s, %s::bigint[], %s::int[], %s::bigint[], %s::smallint[]) r"
 )
 KEEP = """
-    INSERT INTO awa.batch_operation_items AS i (operation_id, job_id, state, before, lane_id,
+    INSERT INTO awa.batch_operation_blocks AS i (operation_id, first_id, state, before, lane_id,
         lane_seq, slot, attempt)
     VALUES (%s, %s, 'processed', %s, %s, %s, %s, %s)
-    ON CONFLICT (operation_id, job_id) DO UPDATE
+    ON CONFLICT (operation_id, first_id) DO UPDATE
        SET before = excluded.before, lane_id = excluded.lane_id, lane_seq = excluded.lane_seq,
            slot = excluded.slot,
            attempt = excluded.attempt

@@ -39,10 +39,9 @@ MUTATIONS = (
         (
             Rewrite(
                 "run/change",
-                "lane_seq = result.lane_seq",
-                "lane_seq = item.lane_seq",
+                "result.lane_id, result.lane_seq,",
+                "result.lane_id, result.job_id,",
             ),
-            Rewrite("changing/relocate_alike", "THEN placed.seqs", "THEN p_seqs"),
         ),
         races.test_job_is_not_moved_while_an_undo_restores_it,
     ),

@@ -9,7 +9,7 @@ SELECT r.*
 
 -- name: undone_edits
 -- Returns the jobs that an edit changed and no undo has restored, as kinds/undone does.
--- index: batch_operation_items primary key; the indexes of {current} and awa.keys_of_job
+-- index: batch_operation_blocks primary key; the indexes of {current} and awa.keys_of_job
 -- params: undo_of, undos (the earlier ones)
 SELECT i.job_id AS id, j.kind, j.queue, j.state, j.priority, j.args, j.attempt,
        j.created_at, j.run_at, j.tags, j.metadata, j.errors, i.before,

@@ -27,7 +27,7 @@ SELECT r.*, NULL::text AS detail, NULL::jsonb AS before, NULL::bigint AS holder,
 -- name: erase_edits
 -- Removes the old arguments that match the filter from a page of one edit's items, and returns
 -- where the next page begins. No row after the last edit.
--- index: batch_operations and batch_operation_items primary keys
+-- index: batch_operations and batch_operation_blocks primary keys
 -- bound: the operations, and `rows` items
 -- params: id (the erasure), edit and after (where the page begins), rows, only_gone (leave jobs
 --         alone that still exist), and the parameters of the filter
@@ -43,8 +43,7 @@ WITH edit AS MATERIALIZED (
            SELECT i.job_id AS id, (i.before ->> 'args')::json AS args,
                   NULL::jsonb AS errors, NULL::jsonb AS metadata, NULL::text[] AS tags,
                   NULL::text AS state
-             FROM awa.batch_operation_items i WHERE i.operation_id = e.id AND i.job_id > e.after
-            ORDER BY i.job_id LIMIT %(rows)s) j
+             FROM awa.items_after(e.id, e.after, %(rows)s) i OFFSET 0) j
 ), to_erase AS MATERIALIZED (
     SELECT ARRAY(SELECT unnest(CASE WHEN %(only_gone)s THEN awa.gone_jobs(k.ids) ELSE k.ids END)
                   ORDER BY 1) AS ids

@@ -8,16 +8,6 @@ SELECT r.*
                                  %(to_priority)s::int) r
 
 
--- name: relocate_alike
--- Does the same for a whole chunk of similar jobs, or returns no row: see awa.relocate_alike.
--- moves: available -> available
--- params: to_queue and to_priority (null: unchanged)
-SELECT r.*
-  FROM intact_chunk s
- CROSS JOIN LATERAL awa.relocate_alike(s.ids, s.lanes, s.seqs, s.slots, %(to_queue)s::text,
-                                       %(to_priority)s::int) r
-
-
 -- name: unchanged_relocate
 -- Selects jobs that already have this queue and priority. Their items become noop.
 -- params: to_queue and to_priority (null: unchanged)

@@ -127,7 +127,7 @@ SELECT w.id, count(*) OVER () AS total
 
 -- name: ended_items
 -- Returns the ended jobs of an operation, unless it is one part of a fleet's operation.
--- index: batch_operation_items, finished_jobs and fleet_operations primary keys
+-- index: batch_operation_blocks, finished_jobs and fleet_operations primary keys
 -- bound: the items of the operation
 -- params: id
 (SELECT f.job_id AS id, f.kind, f.metadata FROM awa.batch_operation_items i
@@ -146,7 +146,7 @@ SELECT r.*
 
 -- name: undone_copies
 -- Returns the copies of a rerun that no undo has cancelled, as kinds/undone does.
--- index: batch_operation_items primary key; the indexes of {current}
+-- index: batch_operation_blocks primary key; the indexes of {current}
 -- params: undo_of, undos (the earlier ones)
 SELECT i.job_id AS id, j.kind, j.queue, j.state, j.priority, j.args, j.attempt,
        j.created_at, j.run_at, j.tags, j.metadata, j.errors,
@@ -158,7 +158,7 @@ SELECT i.job_id AS id, j.kind, j.queue, j.state, j.priority, j.args, j.attempt,
 
 -- name: earlier_reruns
 -- Counts the matching jobs that are copies, and those that an earlier rerun has copied.
--- index: the indexes of {jobs}; batch_operation_items primary key
+-- index: the indexes of {jobs}; batch_operation_blocks primary key
 -- bound: the matching jobs, and the items of the reruns that are kept
 -- params: the parameters of the filter
 WITH matching AS MATERIALIZED (

@@ -14,7 +14,7 @@ SELECT o.*, o.submitted_at < %(until)s AS "overlaps"
 
 -- name: taken
 -- Counts the jobs that need a change and have left its search, by the operation that took them.
--- index: batch_operation_items primary key; the indexes of {jobs}
+-- index: batch_operation_blocks primary key; the indexes of {jobs}
 -- bound: the items of the takers; the caller sets a statement timeout
 -- params: takers (first operations), settled_by (operations that make the change), selected_states,
 --         waiting_states, selected_at, ids_max, reads_keys (whether the filter needs that look-up),
@@ -31,9 +31,9 @@ WITH changes AS MATERIALIZED (
                           WHERE %(reads_keys)s) AS concurrency_key
               FROM {jobs} j WHERE j.id = ANY (ARRAY(SELECT job_id FROM changes)) OFFSET 0) j
      WHERE ({filter}) IS NOT TRUE AND ({unchanged}) IS NOT TRUE
-       AND NOT EXISTS (SELECT FROM awa.batch_operation_items item
-                        WHERE item.operation_id = ANY (%(settled_by)s::uuid[])
-                          AND item.job_id = j.id AND item.state = 'processed' OFFSET 0)
+       AND NOT EXISTS (SELECT FROM unnest(%(settled_by)s::uuid[]) part(id),
+                                   awa.item_of(part.id, j.id) item
+                        WHERE item.state = 'processed' OFFSET 0)
 ), history AS (
     -- The values before a change: its own old values, and those of all later changes.
     SELECT c.taker, c.job_id, c.processed_at,
@@ -86,7 +86,7 @@ SELECT t.taker, count(*) FILTER (WHERE t.processed_at > %(selected_at)s::timesta
 -- name: selects_only
 -- Returns whether the given jobs are the only matching ones that an operation has changed, or has
 -- yet to change.
--- index: the indexes of {jobs}; batch_operation_items primary key
+-- index: the indexes of {jobs}; batch_operation_blocks primary key
 -- bound: a search with the filter; the caller sets a statement timeout
 -- params: meant (multiranges of ids), taker (first operation), is_active, and the parameters of
 --         the filter and of the kind
@@ -95,10 +95,9 @@ SELECT NOT EXISTS (SELECT FROM {jobs} j
                       AND NOT j.id <@ (SELECT range_agg(ids::int8multirange)
                                          FROM unnest(%(meant)s::text[]) ids)
                       AND EXISTS (
-                          SELECT FROM awa.batch_operation_items item
-                           WHERE item.operation_id = ANY (
-                                     (SELECT awa.operation_chain(%(taker)s::text))::uuid[])
-                             AND item.job_id = j.id
-                             AND (item.state = 'processed'
-                                  OR item.state = 'pending' AND %(is_active)s)
+                          SELECT
+                            FROM unnest((SELECT awa.operation_chain(%(taker)s::text))) part(id),
+                                 awa.item_of(part.id, j.id) item
+                           WHERE item.state = 'processed'
+                              OR item.state = 'pending' AND %(is_active)s
                           OFFSET 0)) AS is_exact

@@ -63,13 +63,9 @@ SELECT ARRAY(SELECT overtaken_id FROM awa.overtaken_operations WHERE operation_i
 
 -- name: shared_pending_items
 -- Returns the given jobs that an operation has listed, and not yet reached.
--- index: batch_operation_items primary key
+-- index: batch_operation_blocks primary key
 -- params: id (operation), ids (a multirange)
-SELECT i.job_id
-  FROM unnest(%(ids)s::int8multirange) span
- CROSS JOIN LATERAL (SELECT x.job_id FROM awa.batch_operation_items x
-                      WHERE x.operation_id = %(id)s AND x.state = 'pending'
-                        AND x.job_id >= lower(span) AND x.job_id < upper(span) OFFSET 0) i
+SELECT job_id FROM awa.items_within(%(id)s, %(ids)s::int8multirange) WHERE state = 'pending'
 
 
 -- name: shared_confirmed_jobs
@@ -86,12 +82,12 @@ SELECT generate_series(lower(span), upper(span) - 1)
 
 -- name: shared_undone_items
 -- Returns the given jobs that an undo will list.
--- index: batch_operation_items primary key
+-- index: batch_operation_blocks primary key
 -- params: undo_of (the undone operation), ids (a multirange)
-SELECT awa.changed_job(i.job_id, i.before)
+SELECT i.changed_id
   FROM awa.batch_operation_items i
  WHERE i.operation_id = %(undo_of)s AND i.state = 'processed'
-   AND awa.changed_job(i.job_id, i.before) <@ (SELECT %(ids)s::int8multirange)
+   AND i.changed_id <@ (SELECT %(ids)s::int8multirange)
 
 
 -- name: shared_matches

@@ -44,8 +44,6 @@ CONSTANT_FIELDS: Final = (
 )
 # These are only checked again if an operation has renamed jobs.
 KIND_FIELDS: Final = ("kind", "kinds", "kind_prefix")
-# Faster statements for chunks whose jobs all get the same result.
-ALIKE: Final = {"kinds/relocate": "kinds/relocate_alike"}
 
 
 class ItemTotal(NamedTuple):
@@ -151,7 +149,6 @@ def change_statement(parsed: ParsedOperation, params: dict[str, Any]) -> Stateme
         whole_jobs=run.statement("run/jobs_of_items")
         if parsed.spec.jobs.has_history
         else sql.Identifier("locked_jobs"),
-        alike=run.statement(ALIKE.get(parsed.spec.statement, "run/none_alike")),
         apply=apply,
     )
     takes_running = JobState.RUNNING in parsed.spec.states

@@ -11,22 +11,20 @@ SELECT awa.pick_chunk(%(id)s, %(cursor)s, %(walk)s, %(rows)s, %(ended)s, %(pause
 -- name: change
 -- Changes the locked jobs of a chunk that still match, and records the result of every item.
 --
--- The data flows through five phases. A chunk takes either phase 3 or phase 4.
+-- The data flows through five phases:
 --
---   1. Read           chunk -> locked_jobs, or the cheaper locked_job_summaries
---   2. Check again    locked_jobs -> skipped_jobs
---   3. Change at once intact_chunk -> shared_result -> items_with_shared_result
---   4. Change by job  chunk without skipped_jobs -> jobs_to_change -> change_results
---                     change_results + skipped_jobs + unlocked_jobs -> item_results
---                     item_results -> items_with_own_result
---   5. Count          the items of phase 3 or 4 -> result_counts -> the operation's row
+--   1. Read         chunk -> locked_jobs, or the cheaper locked_job_summaries
+--   2. Check again  locked_jobs -> skipped_jobs
+--   3. Change       chunk without skipped_jobs -> jobs_to_change -> change_results
+--   4. Describe     change_results + skipped_jobs + unlocked_jobs -> item_results -> new_items
+--   5. Record       new_items -> result_counts -> the operation's row
 --
--- The counts come from the items that this statement updates, so each item is counted once, however
--- often a chunk is repeated. Items store the old values and the new position, which an undo needs.
+-- The counts come from the pending items that awa.record_results replaces, so each item is counted
+-- once, however often a chunk is repeated. Items store the old values and the new position, which
+-- an undo needs.
 --
 -- `chunk` is a single row. Its main columns are arrays:
 --   items                    the job IDs of the chunk's items, sorted; `taken` is their number
---   addresses                the row address (ctid) of each item
 --   ids, lanes, seqs, slots  the locked jobs and their positions (null: not in a lane)
 --   rest                     the IDs of the jobs that weren't locked
 --
@@ -38,10 +36,8 @@ SELECT awa.pick_chunk(%(id)s, %(cursor)s, %(walk)s, %(rows)s, %(ended)s, %(pause
 --                whether a hold rule reads the queue, and then 'held' if the move would release `j`
 --   jobs         locked_job_summaries; locked_jobs if the filter needs more columns
 --   whole_jobs   locked_jobs; jobs_of_items for kinds that take completed jobs without a lock
---   alike        relocate_alike in kinds/relocate.sql; none_alike for other kinds of operation
---   apply        the operation's own statement: relocate, in the same file
--- The statements in batch/kinds read chunk, intact_chunk, skipped_jobs, jobs_to_change and
--- operation_progress.
+--   apply        the operation's own statement: relocate in kinds/relocate.sql
+-- The statements in batch/kinds read chunk, skipped_jobs, jobs_to_change and operation_progress.
 --
 -- The planner has no statistics about a new operation, and may make a join by key quadratic. Two
 -- idioms prevent that. width_bucket(id, sorted_ids) finds an ID's index in an array by binary
@@ -168,35 +164,12 @@ skipped_jobs AS MATERIALIZED (
      GROUP BY id
 ),
 
--- 3. Change all jobs at once, if they get the same result. This saves a result row for each job.
-intact_chunk AS NOT MATERIALIZED (  -- the chunk, if all its jobs are locked and none is skipped
-    SELECT * FROM chunk WHERE ids = items AND NOT EXISTS (SELECT FROM skipped_jobs) OFFSET 0
-),
-shared_result AS MATERIALIZED (  -- one row, or none if the jobs are left to phase 4
-    {alike}
-),
-items_with_shared_result AS (
-    UPDATE awa.pending_items item
-       SET state = 'processed',
-           processed_at = clock_timestamp(),
-           before = (SELECT before FROM shared_result),
-           lane_id = (SELECT lane_id FROM shared_result),
-           slot = (SELECT slot FROM shared_result),
-           lane_seq = (SELECT seqs FROM shared_result)
-                      [width_bucket(item.job_id, (SELECT items FROM chunk))],
-           found_seq = item.job_id  -- these jobs were at their first position, which is their ID
-     WHERE item.ctid = ANY ((SELECT addresses FROM chunk)::tid[])
-       AND EXISTS (SELECT FROM shared_result)
-    RETURNING item.job_id
-),
-
--- 4. Otherwise, change the jobs with a result for each.
+-- 3. Change the other jobs.
 jobs_to_change AS MATERIALIZED (  -- one row of arrays: ids, lanes, seqs, slots
     SELECT remaining.*
       FROM chunk,
            awa.without_jobs(chunk.ids, chunk.lanes, chunk.seqs, chunk.slots,
                             ARRAY(SELECT id FROM skipped_jobs)) remaining
-     WHERE NOT EXISTS (SELECT FROM shared_result)
 ),
 operation_progress AS MATERIALIZED (  -- for operations that spread their jobs over time
     SELECT * FROM awa.progress_of(%(id)s, %(spread_s)s)
@@ -204,6 +177,8 @@ operation_progress AS MATERIALIZED (  -- for operations that spread their jobs o
 change_results AS MATERIALIZED (  -- an awa.change_result for each job
     {apply}
 ),
+
+-- 4. Describe the result of each item.
 -- Jobs that weren't locked and have no result yet. Some operations also change unlocked jobs, such
 -- as running ones.
 unlocked_job_ids AS (
@@ -224,65 +199,58 @@ unlocked_jobs AS (
        -- This job started after the operation had looked for running jobs.
        AND NOT (%(takes_running)s AND job.reason = 'claimed')
 ),
-item_results AS (
+job_results AS (
     SELECT job_id, outcome, detail, before, lane_id, lane_seq, slot, attempt FROM change_results
     UNION ALL
     SELECT id,     reason,  detail, NULL,   NULL,    NULL,     NULL, NULL    FROM skipped_jobs
     UNION ALL
     SELECT job_id, reason,  NULL,   NULL,   NULL,    NULL,     NULL, NULL    FROM unlocked_jobs
 ),
-items_with_own_result AS (
-    UPDATE awa.pending_items item
-       SET state = CASE result.outcome
-                       WHEN 'moved' THEN 'processed'  -- the outcome of every successful change
-                       WHEN 'unique_conflict' THEN 'errored'
-                       WHEN 'too_many_tags' THEN 'errored'
-                       WHEN 'not_editable' THEN 'errored'
-                       ELSE 'skipped'
-                   END,
-           reason = CASE result.outcome
-                        WHEN 'moved' THEN NULL
-                        WHEN 'moved_away' THEN 'moved'  -- somebody else has moved the job
-                        ELSE result.outcome
-                    END,
-           error = result.detail,
-           processed_at = clock_timestamp(),
-           before = result.before,
+-- At most one for each item. A job that is both changed and skipped counts as changed.
+item_results AS (
+    SELECT DISTINCT ON (job_id) *, width_bucket(job_id, (SELECT items FROM chunk)) AS place
+      FROM job_results
+     -- An open transaction holds the job or its unique key, so the item waits for a later pass.
+     WHERE outcome <> 'locked'
+     ORDER BY job_id, outcome <> 'moved'
+),
+new_items AS (
+    SELECT ROW(
+           result.job_id,
+           CASE result.outcome
+               WHEN 'moved' THEN 'processed'  -- the outcome of every successful change
+               WHEN 'unique_conflict' THEN 'errored'
+               WHEN 'too_many_tags' THEN 'errored'
+               WHEN 'not_editable' THEN 'errored'
+               ELSE 'skipped'
+           END,
+           CASE result.outcome
+               WHEN 'moved' THEN NULL
+               WHEN 'moved_away' THEN 'moved'  -- somebody else has moved the job
+               ELSE result.outcome
+           END,
+           result.detail,
+           result.before,
            -- Where the job is now. An undo checks that it is still there.
-           lane_id = result.lane_id,
-           lane_seq = result.lane_seq,
-           slot = result.slot,
-           attempt = result.attempt,
+           result.lane_id, result.lane_seq, result.slot, result.attempt,
            -- Where the job was: its position, or since when it had been deferred. With these,
            -- several operations can be undone in turn. See awa.earlier_places.
-           found_seq = nullif((SELECT awa.positions_by_item(items, ids, seqs) FROM chunk)
-                              [width_bucket(result.job_id, (SELECT items FROM chunk))], 0),
-           found_deferred_at = CASE
-               WHEN result.before ->> 'state' NOT IN ('failed', 'cancelled')
-                AND result.job_id = (SELECT ids FROM deferral_times)
-                                    [width_bucket(result.job_id, (SELECT ids FROM deferral_times))]
-               THEN (SELECT since FROM deferral_times)
-                    [width_bucket(result.job_id, (SELECT ids FROM deferral_times))]
-           END
+           nullif((SELECT awa.positions_by_item(items, ids, seqs) FROM chunk)[result.place], 0),
+           CASE WHEN result.job_id = (SELECT ids FROM deferral_times)
+                                     [width_bucket(result.job_id, (SELECT ids FROM deferral_times))]
+                 AND result.before ->> 'state' NOT IN ('failed', 'cancelled')
+                THEN (SELECT since FROM deferral_times)
+                     [width_bucket(result.job_id, (SELECT ids FROM deferral_times))]
+           END,
+           NULL)::awa.new_item AS item
       FROM item_results result
-     WHERE item.ctid = (SELECT addresses FROM chunk)
-                       [width_bucket(result.job_id, (SELECT items FROM chunk))]
-       -- Unlike =, this comparison can't become the key of the join.
-       AND item.job_id IS NOT DISTINCT FROM result.job_id
-       -- An open transaction holds the job or its unique key, so the item waits for a later pass.
-       AND result.outcome <> 'locked'
-    RETURNING item.job_id, item.state, item.reason
+     -- An announced skip may belong to a job between the chunk's items.
+     WHERE result.job_id = (SELECT items FROM chunk)[result.place]
 ),
 
--- 5. Count the results, and add them to the operation.
+-- 5. Record the results, and add their counts to the operation.
 result_counts AS (
-    SELECT state, coalesce(reason, 'changed') AS reason, count(*) AS items, max(job_id) AS last_id
-      FROM items_with_own_result item
-     GROUP BY item.state, item.reason
-    UNION ALL
-    SELECT 'processed', 'changed', count(*), max(job_id)
-      FROM items_with_shared_result
-    HAVING count(*) > 0
+    SELECT * FROM awa.record_results(%(id)s, ARRAY(SELECT item FROM new_items))
 )
 SELECT (updated.operation).*, updated.locked_s, updated.awaited_s, totals.sums, chunk.taken
   FROM (SELECT coalesce(jsonb_agg(result_counts), '[]') AS sums FROM result_counts) totals,
@@ -298,21 +266,11 @@ SELECT (updated.operation).*, updated.locked_s, updated.awaited_s, totals.sums, 
 (SELECT * FROM awa.job_places WHERE id = ANY ((SELECT items FROM chunk)::bigint[]))
 
 
--- name: none_alike
--- Takes the place of relocate_alike for kinds that return a row for each job.
-SELECT NULL::bigint[] AS seqs, NULL::int AS lane_id, NULL::smallint AS slot, NULL::jsonb AS before
- WHERE false
-
-
 -- name: first_pending
 -- Returns the first item of the next chunk.
 -- bound: the items with a result that a later pass has to skip
 -- params: id, after (job id)
-SELECT i.job_id
-  FROM awa.batch_operation_items i
- WHERE i.operation_id = %(id)s AND i.job_id > %(after)s AND i.state = 'pending'
- ORDER BY i.job_id
- LIMIT 1
+SELECT job_id FROM awa.items_after(%(id)s, %(after)s, 1, 'pending')
 
 
 -- name: error_item
@@ -321,11 +279,9 @@ SELECT i.job_id
 -- bound: one item
 -- params: id, job_id, reason, error, cursor, runner
 WITH errored_item AS (
-    UPDATE awa.pending_items
-       SET state = 'errored', reason = %(reason)s, error = %(error)s,
-           processed_at = clock_timestamp()
-     WHERE operation_id = %(id)s AND job_id = %(job_id)s
-    RETURNING job_id
+    SELECT last_id AS job_id
+      FROM awa.record_results(%(id)s, ARRAY[
+               awa.settled_item(%(job_id)s, 'errored', %(reason)s, %(error)s)])
 ), totals AS (
     INSERT INTO awa.batch_operation_totals AS t (operation_id, outcome, reason, items)
     SELECT %(id)s, 'errored', %(reason)s, 1 FROM errored_item

@@ -1,20 +1,18 @@
 -- name: changed_queues
 -- Returns the queues of a sample of the jobs of the operations in progress, before and after the
 -- change. An undo restores the queues that the items of the undone operation name.
--- index: batch_operation_items, lanes, deferred_jobs and finished_jobs primary keys
+-- index: batch_operation_blocks, lanes, deferred_jobs and finished_jobs primary keys
 -- bound: for each operation, `runs` + 1 runs of `items` items
 -- params: runs, items
 -- The runs are spread over all job ids. One more begins at the next chunk.
 SELECT DISTINCT q.queue
   FROM (SELECT unnest(ARRAY[o.id, o.undo_of]) AS id, (o.cursor ->> 'after')::bigint AS next
           FROM awa.batch_operations o WHERE o.state IN ('scanning', 'running')) o
- CROSS JOIN LATERAL (SELECT min(i.job_id) AS low, max(i.job_id) AS high
-                       FROM awa.batch_operation_items i WHERE i.operation_id = o.id) b
+ CROSS JOIN LATERAL (SELECT (SELECT job_id FROM awa.items_after(o.id, 0, 1)) AS low,
+                            (SELECT job_id FROM awa.items_up_to(o.id, NULL, 1)) AS high OFFSET 0) b
  CROSS JOIN LATERAL (SELECT generate_series(b.low, b.high, (b.high - b.low) / %(runs)s + 1)
                      UNION SELECT o.next) r(first)
- CROSS JOIN LATERAL (SELECT k.job_id, k.lane_id, k.before FROM awa.batch_operation_items k
-                      WHERE k.operation_id = o.id AND k.job_id >= r.first
-                      ORDER BY k.job_id LIMIT %(items)s) i
+ CROSS JOIN awa.items_after(o.id, r.first - 1, %(items)s) i
  CROSS JOIN LATERAL unnest(ARRAY[i.before ->> 'queue', coalesce(
            (SELECT l.queue FROM awa.lanes l WHERE l.lane_id = i.lane_id),
            (SELECT d.queue FROM awa.deferred_jobs d WHERE d.job_id = i.job_id),

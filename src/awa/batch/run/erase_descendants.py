@@ -60,7 +60,6 @@ async def _list(conn: Connection, operation_id: UUID, after: int, last_id: int) 
         filter=is_descendant.sql,
         lane_rows=run.statement("run/lane_rows"),
         confirmed=sql.SQL("true"),
-        unlisted=run.statement("run/unlisted"),
     )
     params = {"ids": ids, "bound": last_id, "states": sorted(JobState), "left": None}
     (scanned,) = await run.rows_of(conn, statement, params | is_descendant.params)

@@ -1,11 +1,10 @@
 -- name: is_descendant
 -- Selects the jobs `j` whose workflow an erasure has erased, or is about to erase.
--- index: batch_operation_items primary key
+-- index: batch_operation_blocks primary key
 -- params: id (the erasure)
 CASE WHEN awa.workflow_of(j.metadata) IS NULL THEN false
      ELSE (SELECT parent.state IN ('pending', 'processed') OR parent.reason = 'not_found'
-             FROM awa.batch_operation_items parent
-            WHERE parent.operation_id = %(id)s AND parent.job_id = awa.workflow_of(j.metadata))
+             FROM awa.item_of(%(id)s, awa.workflow_of(j.metadata)) parent)
           IS TRUE END
 
 

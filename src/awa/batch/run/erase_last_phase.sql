@@ -11,15 +11,13 @@ SELECT v.all_values[:%(values_max)s::int + 1] AS searched,
 -- name: remains_copies
 -- Returns the copies that remain of the next erased jobs, and the id after which the next page
 -- begins, which is null at the end.
--- index: batch_operation_items primary key; the indexes of awa.remaining_copies
+-- index: batch_operation_blocks primary key; the indexes of awa.remaining_copies
 -- bound: the bound of awa.remaining_copies for `rows` jobs
 -- params: id, after (job id), rows
 SELECT awa.remaining_copies(array_agg(i.job_id) FILTER (WHERE i.state = 'processed'),
                             %(id)s) AS ids,
        CASE WHEN count(*) = %(rows)s THEN max(i.job_id) END AS after
-  FROM (SELECT x.job_id, x.state FROM awa.batch_operation_items x
-         WHERE x.operation_id = %(id)s AND x.job_id > %(after)s
-         ORDER BY x.job_id LIMIT %(rows)s) i
+  FROM awa.items_after(%(id)s, %(after)s, %(rows)s) i
 
 
 -- name: remains_progress

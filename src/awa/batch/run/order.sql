@@ -17,24 +17,22 @@ SELECT EXISTS (SELECT FROM awa.active_rules r WHERE r.action = 'hold' AND r.id <
 
 -- name: has_listed
 -- Returns whether another operation has yet to change a job of the {chunk}.
--- index: batch_operation_items primary key
+-- index: batch_operation_blocks primary key
 -- bound: a probe for each job of the chunk
 -- params: other (id), and the parameters of {chunk}
-SELECT EXISTS (SELECT FROM awa.batch_operation_items k
-                WHERE k.operation_id = %(other)s AND k.job_id = ANY (ARRAY({chunk}))
-                  AND k.state = 'pending') AS selects
+SELECT EXISTS (SELECT FROM awa.items_of(%(other)s, ARRAY({chunk})) k
+                WHERE k.state = 'pending') AS selects
 
 
 -- name: has_listed_match
 -- Returns whether another operation has yet to change a job that matches a filter.
--- index: the indexes of the filter, batch_operation_items primary key
+-- index: the indexes of the filter, batch_operation_blocks primary key
 -- bound: a search with the filter, and the caller's time limit
 -- params: other (id), and the parameters of the filter
 -- Begins with the jobs, because a look-up of each item of a long operation would take much longer.
 SELECT EXISTS (SELECT FROM (SELECT j.id FROM awa.jobs j WHERE {filter} OFFSET 0) m
-                WHERE EXISTS (SELECT FROM awa.batch_operation_items k
-                               WHERE k.operation_id = %(other)s AND k.job_id = m.id
-                                 AND k.state = 'pending' OFFSET 0)) AS selects
+                WHERE EXISTS (SELECT FROM awa.item_of(%(other)s, m.id) k
+                               WHERE k.state = 'pending' OFFSET 0)) AS selects
 
 
 -- name: may_list
@@ -70,12 +68,10 @@ SELECT ARRAY(
 
 -- name: next_jobs
 -- Returns the jobs that the next chunk of an operation can take.
--- index: batch_operation_items primary key
+-- index: batch_operation_blocks primary key
 -- bound: `rows` items, and those with a result that a later pass has to skip
 -- params: id, after (job id), rows
-SELECT i.job_id FROM awa.batch_operation_items i
- WHERE i.operation_id = %(id)s AND i.job_id > %(after)s AND i.state = 'pending'
- ORDER BY i.job_id LIMIT %(rows)s
+SELECT job_id FROM awa.items_after(%(id)s, %(after)s, %(rows)s, 'pending')
 
 
 -- name: overtake

@@ -33,7 +33,7 @@ SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan'
 -- name: expire
 -- Deletes items of an operation, and the operation itself after the last one, unless it is being
 -- undone.
--- index: batch_operations primary key and (undo_of), batch_operation_items primary key
+-- index: batch_operations primary key and (undo_of), batch_operation_blocks primary key
 -- bound: items; the operation's totals and events go with it
 -- params: id (the caller has it locked), items
 -- A new statement after the lock, which an undo holds until it is committed.
@@ -44,24 +44,20 @@ WITH old AS MATERIALIZED (
        AND NOT EXISTS (SELECT FROM awa.batch_operations u
                         WHERE u.undo_of = o.id AND u.state IN ('pending', 'scanning', 'running',
                             'paused', 'cancelling'))
-), gone AS (
-    DELETE FROM awa.batch_operation_items i
-     USING (SELECT k.operation_id, k.job_id FROM old, awa.batch_operation_items k
-             WHERE k.operation_id = old.id ORDER BY k.job_id LIMIT %(items)s) k
-     WHERE i.operation_id = k.operation_id AND i.job_id = k.job_id
-    RETURNING 1
+), gone AS MATERIALIZED (
+    SELECT coalesce(sum(awa.delete_items(old.id, %(items)s)), 0)::bigint AS items FROM old
 ), begun AS (
     UPDATE awa.batch_operations o
        SET purge_began_at = coalesce(o.purge_began_at, clock_timestamp())
       FROM old
-     WHERE o.id = old.id AND (SELECT count(*) FROM gone) = %(items)s
+     WHERE o.id = old.id AND (SELECT items FROM gone) >= %(items)s
 ), ended AS (
     DELETE FROM awa.batch_operations o
      USING old
-     WHERE o.id = old.id AND (SELECT count(*) FROM gone) < %(items)s
+     WHERE o.id = old.id AND (SELECT items FROM gone) < %(items)s
     RETURNING 1
 )
-SELECT (SELECT count(*) FROM gone) AS items, (SELECT count(*) FROM ended) AS operations
+SELECT (SELECT items FROM gone) AS items, (SELECT count(*) FROM ended) AS operations
 
 
 -- name: expired

@@ -54,7 +54,7 @@ async def purge(conn: Connection, before: datetime, *, now: datetime | None = No
 
 
 async def purge_chunk(conn: Connection, before: datetime, *, now: datetime | None = None) -> Purged:
-    """Delete up to `CHUNK_ITEMS` items of one operation, and the operation with the last one."""
+    """Delete about `CHUNK_ITEMS` items of one operation, and the operation with the last one."""
     if before.utcoffset() is None:
         raise invalid_field("before", f"expected a time with a UTC offset, got {before!r}")
     if before > (now or datetime.now(UTC)):

@@ -444,7 +444,7 @@ class Scan:
             holes["may_have_late"] = (
                 run.statement("run/may_have_late") if is_window else sql.SQL("NULL")
             )
-        statement = run.statement(name).format(**holes, unlisted=run.statement("run/unlisted"))
+        statement = run.statement(name).format(**holes)
         common = {
             "id": self._operation.id,
             "bound": self._operation.scan_bound,

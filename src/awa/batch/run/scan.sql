@@ -28,17 +28,16 @@ SELECT ARRAY(
 -- name: operation_page
 -- Returns the changed jobs among the next items of an operation and its continuations, and the job
 -- id of the last item, which is null at the end.
--- index: batch_operation_items primary key
+-- index: batch_operation_blocks primary key
 -- bound: `rows` items of each of these operations
 -- params: operation, after (job id), rows
 WITH page AS MATERIALIZED (
-    SELECT i.* FROM unnest(awa.operation_chain(%(operation)s)) o(id)
-     CROSS JOIN LATERAL (SELECT x.job_id, x.state, x.before FROM awa.batch_operation_items x
-                          WHERE x.operation_id = o.id AND x.job_id > %(after)s
-                          ORDER BY x.job_id LIMIT %(rows)s) i
+    SELECT i.job_id, i.state, i.changed_id
+      FROM unnest(awa.operation_chain(%(operation)s)) o(id),
+           awa.items_after(o.id, %(after)s, %(rows)s) i
      ORDER BY i.job_id FETCH FIRST (%(rows)s) ROWS WITH TIES
 )
-SELECT ARRAY(SELECT DISTINCT awa.changed_job(p.job_id, p.before) FROM page p
+SELECT ARRAY(SELECT DISTINCT p.changed_id FROM page p
               WHERE p.state = 'processed' ORDER BY 1) AS ids,
        (SELECT max(p.job_id) FROM page p) AS last_id
 
@@ -94,10 +93,9 @@ j.id <= %(bound)s AND (%(ids)s::bigint[] IS NULL OR j.id = ANY (%(ids)s::bigint[
 WITH matched AS MATERIALIZED (
     SELECT j.id, j.lane_id, j.lane_seq, j.slot, j.note FROM {places} j
 ), listed AS (
-    INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot, before)
-    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot, p.note FROM matched p
-     WHERE {confirmed} ORDER BY p.id LIMIT %(left)s
-    RETURNING 1
+    SELECT * FROM awa.list_items(%(id)s, ARRAY(
+        SELECT awa.pending_item(p.id, p.lane_id, p.lane_seq, p.slot, p_note => p.note)
+          FROM matched p WHERE {confirmed}), %(left)s) job_id
 )
 SELECT count(*) AS listed, (SELECT count(*) FROM matched p WHERE NOT {confirmed}) AS later
   FROM listed
@@ -105,7 +103,7 @@ SELECT count(*) AS listed, (SELECT count(*) FROM matched p WHERE NOT {confirmed}
 
 -- name: scan_deferred
 -- Adds a page of matching deferred jobs, by job id.
--- index: deferred_jobs (queue, job_id) for one queue, else its primary key; batch_operation_items
+-- index: deferred_jobs (queue, job_id) for one queue, else its primary key; batch_operation_blocks
 --         primary key
 -- params: id (operation), after (job id), bound (greatest job id), queue (null: any), states
 --         (eligible ones), parked_only (available ones alone), rows, left (items that may still be
@@ -128,11 +126,9 @@ WITH page AS MATERIALIZED (
 ), matched AS NOT MATERIALIZED (
     SELECT * FROM page p WHERE p.matches
 ), listed AS (
-    INSERT INTO awa.batch_operation_items (operation_id, job_id)
-    SELECT %(id)s, p.id FROM matched p
-     WHERE {confirmed} AND {unlisted}
-     ORDER BY p.id LIMIT %(left)s
-    RETURNING 1
+    SELECT * FROM awa.list_items(%(id)s, ARRAY(
+        SELECT awa.pending_item(p.id)
+          FROM matched p WHERE {confirmed}), %(left)s) job_id
 )
 SELECT count(*) AS walked, max(k.id) AS last_id, (SELECT count(*) FROM listed) AS listed,
        (SELECT count(*) FROM matched p WHERE NOT {confirmed}) AS later
@@ -141,7 +137,7 @@ SELECT count(*) AS walked, max(k.id) AS last_id, (SELECT count(*) FROM listed) A
 
 -- name: scan_ids
 -- Adds a page of matching jobs that are selected by id.
--- index: the indexes of {jobs} for ids; batch_operation_items primary key
+-- index: the indexes of {jobs} for ids; batch_operation_blocks primary key
 -- bound: the ids given
 -- params: id (operation), ids (the page), left (items that may still be listed; null: any number),
 --         and the parameters of the filter
@@ -151,16 +147,9 @@ WITH matched AS MATERIALIZED (
       FROM {jobs} j
      WHERE j.id = ANY (%(ids)s::bigint[]) AND j.id <= %(bound)s AND {filter}
 ), listed AS (
-    INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot)
-    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot
-      FROM matched p
-     WHERE {confirmed} AND (%(left)s::bigint IS NULL OR NOT EXISTS (
-           SELECT FROM awa.batch_operation_items i WHERE i.operation_id = %(id)s AND i.job_id = p.id
-           OFFSET 0))
-     ORDER BY p.id
-     LIMIT %(left)s
-    ON CONFLICT (operation_id, job_id) DO NOTHING
-    RETURNING 1
+    SELECT * FROM awa.list_items(%(id)s, ARRAY(
+        SELECT awa.pending_item(p.id, p.lane_id, p.lane_seq, p.slot)
+          FROM matched p WHERE {confirmed}), %(left)s) job_id
 )
 SELECT count(*) AS listed, (SELECT count(*) FROM matched p WHERE NOT {confirmed}) AS later
   FROM listed
@@ -213,13 +202,9 @@ WITH lanes AS MATERIALIZED (
 ), matched AS NOT MATERIALIZED (
     SELECT * FROM page p WHERE p.matches AND p.dead IS NOT TRUE
 ), listed AS (
-    INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot)
-    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot
-      FROM matched p
-     WHERE {confirmed} AND {unlisted}
-     ORDER BY p.id
-     LIMIT %(left)s
-    RETURNING 1
+    SELECT * FROM awa.list_items(%(id)s, ARRAY(
+        SELECT awa.pending_item(p.id, p.lane_id, p.lane_seq, p.slot)
+          FROM matched p WHERE {confirmed}), %(left)s) job_id
 )
 -- Where the next page begins: after the last row of a full page, or else in the next lane.
 SELECT (SELECT count(*) FROM page) AS walked, (SELECT count(*) FROM listed) AS listed,
@@ -250,7 +235,7 @@ EXISTS (
 
 -- name: scan_places
 -- Adds a page of matching running or ended jobs, by job id.
--- index: the indexes of {places} for id; dlq_entries and batch_operation_items primary keys
+-- index: the indexes of {places} for id; dlq_entries and batch_operation_blocks primary keys
 -- params: as scan_deferred, without parked_only; letters (see JobSource)
 WITH page AS MATERIALIZED (
     SELECT j.id, j.state = ANY (%(states)s) AND ({filter})
@@ -264,11 +249,9 @@ WITH page AS MATERIALIZED (
 ), matched AS NOT MATERIALIZED (
     SELECT * FROM page p WHERE p.matches
 ), listed AS (
-    INSERT INTO awa.batch_operation_items (operation_id, job_id)
-    SELECT %(id)s, p.id FROM matched p
-     WHERE {confirmed} AND {unlisted}
-     ORDER BY p.id LIMIT %(left)s
-    RETURNING 1
+    SELECT * FROM awa.list_items(%(id)s, ARRAY(
+        SELECT awa.pending_item(p.id)
+          FROM matched p WHERE {confirmed}), %(left)s) job_id
 )
 SELECT count(*) AS walked, max(k.id) AS last_id, (SELECT count(*) FROM listed) AS listed,
        (SELECT count(*) FROM matched p WHERE NOT {confirmed}) AS later
@@ -277,34 +260,25 @@ SELECT count(*) AS walked, max(k.id) AS last_id, (SELECT count(*) FROM listed) A
 
 -- name: scan_undone
 -- Adds a page of jobs that an operation changed and no other undo has restored, by job id.
--- index: batch_operation_items primary key, batch_operations (undo_of)
+-- index: batch_operation_blocks primary key, batch_operations (undo_of)
 -- params: id (the undo), undo_of (what it takes back), after (job id), rows, left (items that may
 --         still be listed; null: any number)
 -- The operation has ended, so its items don't change, and the statement run/expire keeps them
 -- while the undo is active. Of a rerun, the copies are added. The submission has confirmed the jobs
 -- of a search.
 WITH page AS MATERIALIZED (
-    SELECT i.job_id, i.id, i.lane_id, i.lane_seq, i.slot,
-           i.state = 'processed' AND NOT EXISTS (
-               SELECT FROM awa.batch_operation_items k
-                WHERE k.operation_id = ANY (ARRAY(SELECT u.id FROM awa.batch_operations u
-                                                   WHERE u.undo_of = %(undo_of)s
-                                                       AND u.id <> %(id)s))
-                  AND k.job_id = i.id AND k.state = 'processed' OFFSET 0) AS matches
-      FROM (SELECT x.*, coalesce(  -- the `before` of other kinds may be large
-                       CASE (SELECT o.op_kind FROM awa.batch_operations o WHERE o.id = %(undo_of)s)
-                           WHEN 'rerun' THEN (x.before -> 'copy_id')::bigint END, x.job_id) AS id
-              FROM awa.batch_operation_items x
-             WHERE x.operation_id = %(undo_of)s AND x.job_id > %(after)s
-             ORDER BY x.job_id LIMIT %(rows)s) i
+    SELECT i.job_id, i.changed_id AS id, i.lane_id, i.lane_seq, i.slot, i.state
+      FROM awa.items_after(%(undo_of)s, %(after)s, %(rows)s) i
+), restored AS (
+    SELECT k.job_id
+      FROM awa.batch_operations u, awa.items_of(u.id, ARRAY(SELECT id FROM page)) k
+     WHERE u.undo_of = %(undo_of)s AND u.id <> %(id)s AND k.state = 'processed'
 ), matched AS NOT MATERIALIZED (
-    SELECT * FROM page p WHERE p.matches
+    SELECT * FROM page p WHERE p.state = 'processed' AND p.id NOT IN (SELECT job_id FROM restored)
 ), listed AS (
-    INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot)
-    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot FROM matched p
-     WHERE {confirmed} AND {unlisted}
-     ORDER BY p.id LIMIT %(left)s
-    RETURNING 1
+    SELECT * FROM awa.list_items(%(id)s, ARRAY(
+        SELECT awa.pending_item(p.id, p.lane_id, p.lane_seq, p.slot)
+          FROM matched p WHERE {confirmed}), %(left)s) job_id
 )
 SELECT count(*) AS walked, max(p.job_id) AS last_id, (SELECT count(*) FROM listed) AS listed
   FROM page p
@@ -313,15 +287,6 @@ SELECT count(*) AS walked, max(p.job_id) AS last_id, (SELECT count(*) FROM liste
 -- name: snapshot
 -- Returns the current snapshot as text.
 SELECT pg_current_snapshot()::text AS snapshot
-
-
--- name: unlisted
--- Selects jobs `p` that aren't items of the operation yet. Most have a higher id than all items.
--- Faster than ON CONFLICT. Only the runner adds items, and it has locked the operation.
-(p.id > coalesce((SELECT i.job_id FROM awa.batch_operation_items i WHERE i.operation_id = %(id)s
-                   ORDER BY i.job_id DESC LIMIT 1), 0)
- OR NOT EXISTS (SELECT FROM awa.batch_operation_items i
-                 WHERE i.operation_id = %(id)s AND i.job_id = p.id OFFSET 0))
 
 
 -- name: walk_late

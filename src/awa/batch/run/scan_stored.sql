@@ -74,13 +74,10 @@ WITH lookup AS MATERIALIZED (
 ), matched AS NOT MATERIALIZED (
     SELECT * FROM in_any_state m WHERE m.state = ANY (%(states)s)
 ), listed AS (
-    INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot, attempt)
-    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot,
-           CASE WHEN p.state = 'completed' AND p.lane_id IS NOT NULL THEN p.attempt END
-      FROM matched p  -- for the attempt, see awa.pick_chunk
-     WHERE {confirmed} AND {unlisted}
-     ORDER BY p.id LIMIT %(left)s
-    RETURNING job_id
+    SELECT * FROM awa.list_items(%(id)s, ARRAY(
+        SELECT awa.pending_item(p.id, p.lane_id, p.lane_seq, p.slot, CASE  -- see awa.pick_chunk
+                   WHEN p.state = 'completed' AND p.lane_id IS NOT NULL THEN p.attempt END)
+          FROM matched p WHERE {confirmed}), %(left)s) job_id
 )
 SELECT (SELECT count(*) FROM listed) AS listed,
        (SELECT count(*) FROM matched p WHERE NOT {confirmed}) AS later,

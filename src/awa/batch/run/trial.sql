@@ -1,11 +1,10 @@
 -- name: trial_next
 -- Returns the pending item that follows a job id after skipping some.
--- index: batch_operation_items primary key
+-- index: batch_operation_blocks primary key
 -- bound: skip + 1 pending items
 -- params: id, after (job id), skip
-SELECT i.job_id FROM awa.batch_operation_items i
- WHERE i.operation_id = %(id)s AND i.job_id > %(after)s AND i.state = 'pending'
- ORDER BY i.job_id OFFSET %(skip)s LIMIT 1
+SELECT job_id FROM awa.items_after(%(id)s, %(after)s, %(skip)s::bigint + 1, 'pending')
+ ORDER BY job_id OFFSET %(skip)s
 
 
 -- name: free_sample
@@ -40,24 +39,21 @@ SELECT awa.release_jobs(array_agg(job_id)) FROM parked HAVING count(*) > 0
 
 -- name: trial_probes
 -- Returns items from across the part of the selection that an operation has passed, and its newest.
--- index: batch_operation_items primary key
+-- index: batch_operation_blocks primary key
 -- bound: twice `probes` items
 -- params: id, upto (job id), probes
 SELECT ARRAY(
-    SELECT (SELECT i.job_id FROM awa.batch_operation_items i
-             WHERE i.operation_id = %(id)s AND i.job_id >= p.first ORDER BY i.job_id LIMIT 1)
-      FROM (SELECT min(job_id) AS low FROM awa.batch_operation_items WHERE operation_id = %(id)s) b,
+    SELECT (SELECT job_id FROM awa.items_after(%(id)s, p.first - 1, 1))
+      FROM (SELECT job_id AS low FROM awa.items_after(%(id)s, 0, 1)) b,
            generate_series(b.low, %(upto)s::bigint,
                            greatest(%(upto)s::bigint - b.low, 0) / %(probes)s + 1) p(first)
     UNION
-    (SELECT i.job_id FROM awa.batch_operation_items i
-      WHERE i.operation_id = %(id)s AND i.job_id <= %(upto)s::bigint
-      ORDER BY i.job_id DESC LIMIT %(probes)s))
+    SELECT job_id FROM awa.items_up_to(%(id)s, %(upto)s, %(probes)s))
 
 
 -- name: trial_results
 -- Returns the result of each changed job among these items, the most recently changed first.
--- index: batch_operation_items primary key, then one look-up per job (views/find_job.sql)
+-- index: batch_operation_blocks primary key, then one look-up per job (views/find_job.sql)
 -- bound: the ids
 -- params: id, ids
 -- The first new error counts, because later attempts may be hours away. Completed jobs leave the
@@ -71,7 +67,7 @@ SELECT CASE WHEN j.id IS NULL OR j.state = 'completed' THEN 'succeeded'
        awa.error_fingerprint(j.errors -> -1) AS fingerprint,
        EXISTS (SELECT FROM awa.deferred_jobs d
                 WHERE d.job_id = j.id AND d.held_by IS NOT NULL) AS held
-  FROM awa.batch_operation_items i
-  LEFT JOIN LATERAL awa.find_job(coalesce((i.before ->> 'copy_id')::bigint, i.job_id)) j ON true
- WHERE i.operation_id = %(id)s AND i.job_id = ANY (%(ids)s::bigint[]) AND i.state = 'processed'
+  FROM awa.items_of(%(id)s, %(ids)s::bigint[]) i
+  LEFT JOIN LATERAL awa.find_job(i.changed_id) j ON true
+ WHERE i.state = 'processed'
  ORDER BY i.processed_at DESC, i.job_id DESC

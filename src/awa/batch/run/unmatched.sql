@@ -8,14 +8,12 @@ SELECT %(id)s, unnest(%(values)b::text[])
 
 -- name: unmatched_ids
 -- Records the given ids that aren't items of an operation.
--- index: batch_operation_items primary key, the indexes of awa.job_places
+-- index: batch_operation_blocks primary key, the indexes of awa.job_places
 -- bound: the ids given
 -- params: id, ids
 WITH others AS MATERIALIZED (
     SELECT ARRAY(SELECT unnest(%(ids)s::bigint[])
-                 EXCEPT SELECT i.job_id FROM awa.batch_operation_items i
-                         WHERE i.operation_id = %(id)s
-                           AND i.job_id = ANY (%(ids)s::bigint[])) AS ids
+                 EXCEPT SELECT job_id FROM awa.items_of(%(id)s, %(ids)s::bigint[])) AS ids
 )
 INSERT INTO awa.unmatched_values (operation_id, value, has_job)
 SELECT %(id)s, u.id::text, u.id IN (SELECT j.id FROM awa.job_places j
@@ -32,15 +30,13 @@ SELECT %(id)s, u.id::text, u.id IN (SELECT j.id FROM awa.job_places j
 -- An item counts even if its job has stopped matching the rest of the filter since.
 WITH job_values AS MATERIALIZED (
     SELECT {key} AS value, bool_or(j.is_item) AS has_item
-      FROM (SELECT k.*, (SELECT true FROM awa.batch_operation_items i
-                          WHERE i.operation_id = %(id)s AND i.job_id = k.id) IS TRUE AS is_item
+      FROM (SELECT k.*, (SELECT true FROM awa.item_of(%(id)s, k.id)) IS TRUE AS is_item
               FROM awa.job_places k
              WHERE k.id = ANY (ARRAY(
                    SELECT unnest(%(suspects)b::bigint[])
                    UNION
-                   SELECT i.job_id FROM awa.batch_operation_items i
-                    WHERE i.operation_id = %(id)s AND i.job_id >= %(from_id)s
-                      AND i.job_id < %(below_id)s))) j
+                   SELECT job_id
+                     FROM awa.items_between(%(id)s, %(from_id)s, %(below_id)s::bigint - 1)))) j
      WHERE j.is_item OR {filter}
      GROUP BY 1
 ), matched AS (
@@ -57,9 +53,6 @@ SELECT EXISTS (SELECT FROM awa.unmatched_values u WHERE u.operation_id = %(id)s)
 
 -- name: last_of_items
 -- Returns the last job id among the next items of an operation, or null at the end.
--- index: batch_operation_items primary key
+-- index: batch_operation_blocks primary key
 -- params: id, after (job id), rows
-SELECT max(k.job_id)
-  FROM (SELECT i.job_id FROM awa.batch_operation_items i
-         WHERE i.operation_id = %(id)s AND i.job_id > %(after)s
-         ORDER BY i.job_id LIMIT %(rows)s) k
+SELECT max(job_id) FROM awa.items_after(%(id)s, %(after)s, %(rows)s)

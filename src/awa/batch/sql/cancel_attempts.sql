@@ -41,7 +41,7 @@ END $$;
 
 -- Returns the results for those pending items of a cancellation whose job has had a last attempt
 -- and is cancelled, or is still in it and isn't waited for. It counts the latter.
--- index: last_attempts_by_job, batch_operation_items primary key
+-- index: last_attempts_by_job, batch_operation_blocks primary key
 -- bound: the given rows
 -- params: the locked operation; jobs; the positions of the locked attempts not to wait for
 CREATE OR REPLACE FUNCTION awa.results_of_last_attempts(
@@ -53,9 +53,7 @@ BEGIN
     WITH settled AS MATERIALIZED (
         SELECT DISTINCT item.job_id, item.before
           FROM awa.last_attempts last
-         CROSS JOIN LATERAL (SELECT * FROM awa.batch_operation_items
-                              WHERE operation_id = p_operation AND job_id = last.job_id
-                             OFFSET 0) item
+         CROSS JOIN awa.item_of(p_operation, last.job_id) item
          WHERE last.job_id = ANY (p_ids) AND last.operation_id = p_operation
            AND item.state = 'pending'
            AND (item.before IS NOT NULL OR last.lane_seq = ANY (p_open_seqs))
@@ -85,6 +83,7 @@ DECLARE
     waits_max_passes constant int := 3;
     pass int;
     open record;
+    decided_ids bigint[];
     of_others bigint[];
     results awa.change_result[];
 BEGIN
@@ -92,9 +91,14 @@ BEGIN
     SELECT array_agg(locked.job_id) AS ids, array_agg(locked.lane_seq) AS seqs INTO open
       FROM awa.lock_attempts(p_running) locked;
     PERFORM awa.pause_point('last_attempts.after_locks');
-    INSERT INTO awa.last_attempts (lane_seq, job_id, operation_id, reason)
-    SELECT unnest(open.seqs), unnest(open.ids), p_operation, p_reason
-    ON CONFLICT DO NOTHING;
+    WITH decided AS (
+        INSERT INTO awa.last_attempts (lane_seq, job_id, operation_id, reason)
+        SELECT unnest(open.seqs), unnest(open.ids), p_operation, p_reason
+        ON CONFLICT DO NOTHING
+        RETURNING job_id
+    )
+    SELECT array_agg(job_id) INTO decided_ids FROM decided;
+    PERFORM awa.separate_items(p_operation, decided_ids);
     of_others := ARRAY(SELECT last.job_id FROM awa.last_attempts last
                         WHERE last.lane_seq = ANY (open.seqs) AND last.operation_id <> p_operation);
     pass := (SELECT own.cursor ->> 'pass' FROM awa.batch_operations own WHERE own.id = p_operation);
@@ -115,7 +119,7 @@ END $$;
 -- Records the pending items with a last attempt of an operation that ends early, so that it counts
 -- them and can be undone.
 -- moves: items pending -> processed
--- index: batch_operation_items primary key; the indexes of the functions that it calls
+-- index: batch_operation_blocks primary key; the indexes of the functions that it calls
 -- bound: last_attempts
 -- params: the locked operation
 CREATE OR REPLACE FUNCTION awa.settle_last_attempts(p_operation uuid) RETURNS void
@@ -124,17 +128,12 @@ DECLARE
     ids constant bigint[] := ARRAY(SELECT last.job_id FROM awa.last_attempts last
                                     WHERE last.operation_id = p_operation);
     seqs constant bigint[] := ARRAY(SELECT locked.lane_seq FROM awa.lock_attempts(ids) locked);
-    results constant awa.change_result[] := ARRAY(
-        SELECT result FROM awa.results_of_last_attempts(p_operation, ids, seqs) result);
-    settled awa.change_result;
+    results constant awa.new_item[] := ARRAY(
+        SELECT awa.settled_item(job_id, 'processed', p_before => before)
+          FROM awa.results_of_last_attempts(p_operation, ids, seqs));
 BEGIN
     IF cardinality(results) = 0 THEN RETURN; END IF;
-    FOREACH settled IN ARRAY results LOOP
-        UPDATE awa.pending_items item
-           SET state = 'processed', processed_at = clock_timestamp(), before = settled.before,
-               lane_id = NULL, lane_seq = NULL, slot = NULL
-         WHERE item.operation_id = p_operation AND item.job_id = settled.job_id;
-    END LOOP;
+    PERFORM awa.record_results(p_operation, results);
     INSERT INTO awa.batch_operation_totals AS total (operation_id, outcome, reason, items)
     VALUES (p_operation, 'processed', 'changed', cardinality(results))
     ON CONFLICT (operation_id, outcome, reason) DO UPDATE SET items = total.items + excluded.items;

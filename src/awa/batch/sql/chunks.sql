@@ -1,6 +1,25 @@
+-- Returns an operation for its steps. They compare no ids, so its filter keeps only the first id.
+-- A runner that can't write blocks of items gets an error, right after it has locked the operation.
+-- It treats that as a problem of the database: it logs it, changes nothing, and tries again later.
+CREATE OR REPLACE FUNCTION awa.for_chunks(p_operation awa.batch_operations)
+RETURNS awa.batch_operations
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF p_operation.id IS NOT NULL AND awa.is_older_leader(64) THEN
+        RAISE EXCEPTION 'operation % waits for a maintenance leader of Awa 3.0 or newer; '
+                        'finish the upgrade', p_operation.id USING ERRCODE = '55000';
+    END IF;
+    IF p_operation.state = 'running' AND p_operation.filter ? 'ids' THEN
+        p_operation.filter := p_operation.filter - 'ids' || jsonb_build_object(
+            'ids', jsonb_path_query_array(p_operation.filter, '$.ids[0]'));
+    END IF;
+    RETURN p_operation;
+END $$;
+
 -- Takes the next pending items of an operation and locks their jobs.
--- index: batch_operation_items primary key; the indexes of awa.lock_jobs_set and awa.overruled_jobs
--- bound: reads up to p_walk items, and takes up to p_rows of them
+-- index: batch_operation_blocks primary key; the indexes of awa.lock_jobs_set and
+--        awa.overruled_jobs
+-- bound: reads about p_walk items, and takes up to p_rows of them
 -- params: the operation and its cursor; whether to lock ended jobs, too; the wait if this chunk
 --         ends a pass
 -- Leaves the chunk in an SQL cursor of the transaction, so that the next statement gets it without
@@ -15,7 +34,7 @@ DECLARE
     after_id constant bigint := coalesce(p_cursor ->> 'after', '0');
     pass constant int := p_cursor ->> 'pass';
     first_unlocked_id bigint := p_cursor ->> 'again';  -- where the next pass will begin
-    last_read_id bigint;                               -- null if this chunk ends the pass
+    last_read_id bigint := awa.end_of_items(p_id, after_id, p_walk);  -- null: the pass ends
     chunk refcursor := 'awa_chunk';
     items record;
     jobs record;
@@ -24,27 +43,19 @@ BEGIN
     PERFORM set_config('awa.chunk_of', p_id::text, true);  -- see awa.undo_changes
 
     -- 1. Take the next pending items.
-    WITH next_items AS (
-        SELECT job_id, lane_id, lane_seq, slot, attempt, state, ctid
-          FROM awa.batch_operation_items
-         WHERE operation_id = p_id AND job_id > after_id
-         ORDER BY job_id
-         LIMIT p_walk
-    ), taken_items AS (
-        SELECT * FROM next_items WHERE state = 'pending' ORDER BY job_id LIMIT p_rows
-    )
     SELECT coalesce(array_agg(job_id), '{}') AS ids,
-           array_agg(ctid) AS addresses,
            array_agg(lane_id) AS lanes,
            array_agg(lane_seq) AS seqs,
            array_agg(slot) AS slots,
            array_agg(job_id) FILTER (WHERE attempt IS NOT NULL) AS completed
       INTO items
-      FROM taken_items;
-    last_read_id := coalesce(items.ids[p_rows],
-                             (SELECT job_id FROM awa.batch_operation_items
-                               WHERE operation_id = p_id AND job_id > after_id
-                               ORDER BY job_id OFFSET p_walk - 1 LIMIT 1));
+      FROM (SELECT *
+              FROM awa.items_between(p_id, after_id + 1,
+                                     coalesce(last_read_id, 9223372036854775807))
+             WHERE state = 'pending'
+             ORDER BY job_id
+             LIMIT p_rows) item;
+    last_read_id := coalesce(items.ids[p_rows], last_read_id);
 
     -- 2. Lock their jobs.
     jobs := awa.without_jobs(items.ids, items.lanes, items.seqs, items.slots, items.completed);
@@ -61,7 +72,7 @@ BEGIN
 
     -- 4. Leave the chunk for awa.picked_chunk.
     OPEN chunk NO SCROLL FOR
-    SELECT cardinality(items.ids), items.ids, items.addresses,
+    SELECT cardinality(items.ids), items.ids,
            jobs.ids, jobs.lanes, jobs.seqs, jobs.slots,
            jobs.rest || items.completed,
            jsonb_strip_nulls(CASE WHEN last_read_id IS NULL
@@ -73,17 +84,16 @@ BEGIN
            CASE WHEN last_read_id IS NULL THEN p_pause_s END;
 END $$;
 
--- Returns the chunk of awa.pick_chunk, once: its items and their row addresses, the result of
--- awa.lock_jobs_set, the operation's next cursor, and the wait before the next chunk.
+-- Returns the chunk of awa.pick_chunk, once: its items, the result of awa.lock_jobs_set, the
+-- operation's next cursor, and the wait before the next chunk.
 CREATE OR REPLACE FUNCTION awa.picked_chunk(
-    OUT taken int, OUT items bigint[], OUT addresses tid[], OUT ids bigint[], OUT lanes int[],
-    OUT seqs bigint[], OUT slots smallint[], OUT rest bigint[], OUT cursor jsonb,
-    OUT pause_s float8)
+    OUT taken int, OUT items bigint[], OUT ids bigint[], OUT lanes int[], OUT seqs bigint[],
+    OUT slots smallint[], OUT rest bigint[], OUT cursor jsonb, OUT pause_s float8)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     chunk refcursor := 'awa_chunk';
 BEGIN
-    FETCH chunk INTO taken, items, addresses, ids, lanes, seqs, slots, rest, cursor, pause_s;
+    FETCH chunk INTO taken, items, ids, lanes, seqs, slots, rest, cursor, pause_s;
     CLOSE chunk;
 END $$;
 
@@ -102,7 +112,7 @@ BEGIN
 END $$;
 
 -- Returns a started cancel or erase operation that hasn't reached this job yet.
--- index: the indexes of the active batch_operations; batch_operation_items primary key
+-- index: the indexes of the active batch_operations; batch_operation_blocks primary key
 -- bound: one item for each active operation
 CREATE OR REPLACE FUNCTION awa.removal_of(p_job bigint) RETURNS uuid
 LANGUAGE plpgsql STABLE
@@ -116,8 +126,7 @@ BEGIN
         IF ((o.op_kind, o.is_undo) = ('cancel', false)
             OR (o.op_kind, o.is_undo) IN (SELECT c.op_kind, c.is_undo
                                             FROM awa.covered_by('cancel') c))
-           AND (SELECT i.state FROM awa.batch_operation_items i
-                 WHERE i.operation_id = o.id AND i.job_id = p_job) = 'pending' THEN
+           AND (SELECT i.state FROM awa.item_of(o.id, p_job) i) = 'pending' THEN
             RETURN o.id;
         END IF;
     END LOOP;

@@ -151,7 +151,7 @@ LANGUAGE sql STABLE AS $$
 $$;
 
 -- Returns the jobs that a dedupe has kept in the place of duplicates that are still cancelled.
--- index: batch_operation_items and finished_jobs primary keys
+-- index: batch_operation_blocks and finished_jobs primary keys
 -- bound: the operations, and the items of the dedupes among them
 CREATE OR REPLACE FUNCTION awa.jobs_kept_by_dedupes() RETURNS int8multirange
 LANGUAGE sql STABLE AS $$

@@ -63,7 +63,7 @@ END $$;
 
 -- Locks the jobs that are kept in place of these duplicates, and returns for each duplicate its
 -- kept job and why it must not be cancelled, or null.
--- index: batch_operations and batch_operation_items primary keys; the indexes of
+-- index: batch_operations and batch_operation_blocks primary keys; the indexes of
 --        awa.lock_waiting_set and awa.job_places
 -- bound: the given jobs
 -- params: the operation; its `per`; the result of awa.lock_waiting in this transaction
@@ -77,18 +77,15 @@ LANGUAGE plpgsql VOLATILE AS $$
 #variable_conflict use_column
 DECLARE
     outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);
-    -- Release 1.2 has no `is:labelled`, so a dedupe that it submits and runs ignores the labels.
     merges_labels constant boolean := (
         SELECT o.filter @> '{"ties": ["labelled"]}'
-               OR o.hold_is_default IS NULL AND awa.is_older_leader(59)
           FROM awa.batch_operations o WHERE o.id = p_operation);
     items record;
     unlocked bigint[];
 BEGIN
     SELECT array_agg(i.job_id) AS ids, array_agg((i.before -> 'duplicate_of')::bigint) AS kept,
            array_agg(DISTINCT (i.before -> 'duplicate_of')::bigint) AS distinct_kept INTO items
-      FROM (SELECT x.job_id, x.before FROM awa.batch_operation_items x
-             WHERE x.operation_id = p_operation AND x.job_id = ANY (p_ids) ORDER BY x.job_id) i;
+      FROM (SELECT * FROM awa.items_of(p_operation, p_ids) ORDER BY job_id) i;
     IF items.ids IS NULL THEN RETURN; END IF;
     SELECT k.rest INTO unlocked FROM awa.lock_waiting_set(items.distinct_kept) k;
     PERFORM awa.pause_point('dedupe.after_locks');

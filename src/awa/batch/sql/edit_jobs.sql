@@ -270,7 +270,7 @@ LANGUAGE sql STABLE
 
 -- Restores the values that locked jobs had before an operation edited them.
 -- moves: the moves of awa.apply_edits
--- index: batch_operation_items primary key; the indexes of awa.locked_rows and awa.apply_edits
+-- index: batch_operation_blocks primary key; the indexes of awa.locked_rows and awa.apply_edits
 -- bound: the given rows
 -- params: the operation to undo; the result of awa.lock_jobs_set in this transaction
 -- Returns the same as awa.apply_edits. Jobs are skipped as workflow_started, or as
@@ -290,9 +290,7 @@ BEGIN
         SELECT e FROM awa.locked_rows(outside, p_lanes, p_seqs, p_slots) j
           -- A full join is never a nested loop. `|| '{}'` decompresses the value once.
           FULL JOIN (SELECT x.job_id, x.before || '{}' AS before, x.attempt, x.processed_at
-                       FROM awa.batch_operation_items x
-                      WHERE x.operation_id = p_operation AND x.job_id = ANY (p_ids)
-                      ORDER BY x.job_id) i ON i.job_id = j.job_id
+                       FROM awa.items_of(p_operation, p_ids) x OFFSET 0) i ON i.job_id = j.job_id
          CROSS JOIN LATERAL (SELECT
                i.before ->> 'kind' AS kind, (i.before ->> 'args')::json AS args,
                CASE WHEN i.before ? 'concurrency_limit'

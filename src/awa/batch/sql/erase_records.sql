@@ -86,7 +86,7 @@ END $$;
 
 -- Removes the old values and errors that operations and rules have stored for some jobs, and marks
 -- these operations and rules.
--- index: batch_operation_items primary key, rule_jobs (job_id)
+-- index: batch_operation_blocks primary key, rule_jobs (job_id)
 -- bound: for each operation, one probe, and at most as many items as there are given jobs
 -- params: the erasure; job ids in ascending order; the only operation to examine (null: all, and
 --         the rules)
@@ -106,25 +106,15 @@ BEGIN
             UNION SELECT f.value_key FROM awa.rule_failures f WHERE f.job_id = ANY (p_ids)));
     END IF;
     WITH operations AS MATERIALIZED (
-        SELECT o.id, o.total_matched > jobs AS is_large FROM awa.batch_operations o
+        SELECT o AS operation FROM awa.batch_operations o
          WHERE o.op_kind <> 'erase' AND o.id = coalesce(p_only, o.id)
-           AND EXISTS (SELECT FROM awa.batch_operation_items x
-                        WHERE x.operation_id = o.id AND x.job_id >= p_ids[1]
-                          AND x.job_id <= p_ids[jobs] OFFSET 0)
+           AND EXISTS (SELECT FROM awa.items_between(o.id, p_ids[1], p_ids[jobs]) OFFSET 0)
     ), items AS MATERIALIZED (
-        SELECT o.id, i.*
-          FROM operations o CROSS JOIN LATERAL (
-               SELECT x.ctid AS address, x.before, x.error FROM awa.batch_operation_items x
-                WHERE o.is_large AND x.operation_id = o.id AND x.job_id = ANY (p_ids)
-               UNION ALL
-               SELECT x.ctid, x.before, x.error FROM awa.batch_operation_items x
-                WHERE o.is_large IS NOT TRUE AND x.operation_id = o.id
-                  AND p_ids[width_bucket(x.job_id, p_ids)] = x.job_id
-               OFFSET 0) i
-    ), forgotten AS (
-        UPDATE awa.batch_operation_items x SET before = NULL, error = NULL
-         WHERE x.ctid = ANY (ARRAY(SELECT i.address FROM items i
-                                    WHERE i.error IS NOT NULL OR NOT i.before ? 'copy_id'))
+        SELECT item.operation_id AS id,
+               awa.erase_items(item.operation_id, array_agg(item.job_id) FILTER (
+                   WHERE item.error IS NOT NULL OR NOT item.before ? 'copy_id'))
+          FROM operations, awa.items_among(operation, p_ids) item
+         GROUP BY item.operation_id
     ), ruled AS (
         UPDATE awa.rule_jobs r SET before = NULL WHERE r.job_id = ANY (p_ids) AND p_only IS NULL
         RETURNING r.rule_id
@@ -195,7 +185,7 @@ END $$;
 
 -- Returns whether a job that an operation changed still has all values of its spec. Erasing them
 -- from the spec would then remove nothing from the database.
--- index: batch_operation_items primary key, then one look-up per job (views/find_job.sql)
+-- index: batch_operation_blocks primary key, then one look-up per job (views/find_job.sql)
 -- bound: the last 200 items
 CREATE OR REPLACE FUNCTION awa.is_spec_in_use(p_operation uuid, p_spec jsonb) RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
@@ -203,8 +193,7 @@ DECLARE
     given constant text[] := ARRAY(SELECT awa.erasable_values(p_spec));
 BEGIN
     RETURN given <> '{}' AND EXISTS (
-        SELECT FROM (SELECT x.job_id, x.state FROM awa.batch_operation_items x
-                      WHERE x.operation_id = p_operation ORDER BY x.job_id DESC LIMIT 200) i
+        SELECT FROM awa.items_up_to(p_operation, NULL, 200) i
          CROSS JOIN LATERAL awa.find_job(i.job_id) j
          WHERE i.state = 'processed' AND j.id IS NOT NULL AND NOT EXISTS (
                SELECT FROM unnest(given) v WHERE strpos(concat(j.args, j.tags), v) = 0));

@@ -115,7 +115,7 @@ END $$;
 
 -- Gives a hold by ids its jobs: the given ones, or else those that were confirmed for its
 -- operation, or else those that the undone operation has changed.
--- index: primary keys of batch_operations, confirmed_jobs, batch_operation_items and rules
+-- index: primary keys of batch_operations, confirmed_jobs, batch_operation_blocks and rules
 -- bound: these jobs
 CREATE OR REPLACE FUNCTION awa.record_held_ids(p_operation uuid, p_ids int8multirange) RETURNS void
 LANGUAGE sql VOLATILE AS $$
@@ -123,11 +123,10 @@ LANGUAGE sql VOLATILE AS $$
                WHEN operation.confirmed IS NOT NULL THEN (
                    SELECT range_agg(confirmed.ids) FROM awa.confirmed_jobs confirmed
                     WHERE confirmed.operation_id = p_operation)
-               ELSE (SELECT range_agg(int8range(job_id, job_id + 1))
-                       FROM (SELECT awa.changed_job(item.job_id, item.before) AS job_id
-                               FROM awa.batch_operation_items item
-                              WHERE item.operation_id = operation.undo_of
-                                AND item.state = 'processed') changed) END, '{}')
+               ELSE (SELECT range_agg(int8range(item.changed_id, item.changed_id + 1))
+                       FROM awa.batch_operation_items item
+                      WHERE item.operation_id = operation.undo_of
+                        AND item.state = 'processed') END, '{}')
       FROM awa.batch_operations operation
      WHERE hold.id = p_operation AND operation.id = p_operation;
 $$;

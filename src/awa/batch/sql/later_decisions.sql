@@ -42,7 +42,7 @@ BEGIN
 END $$;
 
 -- Returns the items that an operation has for these jobs.
--- index: batch_operation_items primary key
+-- index: batch_operation_blocks primary key
 -- bound: the given jobs or the operation's items, whichever are fewer
 CREATE OR REPLACE FUNCTION awa.items_among(p_operation awa.batch_operations, p_ids bigint[])
 RETURNS SETOF awa.batch_operation_items
@@ -53,13 +53,7 @@ BEGIN
                       WHERE item.operation_id = p_operation.id
                         AND (item.job_id IN (SELECT unnest(p_ids))) IS TRUE;
     ELSE
-        -- With `= ANY` and outdated statistics, each item would be compared with all jobs.
-        RETURN QUERY
-        SELECT item.*
-          FROM (SELECT DISTINCT unnest(p_ids) AS id ORDER BY id) job
-         CROSS JOIN LATERAL (SELECT * FROM awa.batch_operation_items
-                              WHERE operation_id = p_operation.id AND job_id = job.id
-                             OFFSET 0) item;
+        RETURN QUERY SELECT * FROM awa.items_of(p_operation.id, p_ids);
     END IF;
 END $$;
 
@@ -265,9 +259,7 @@ BEGIN
         SELECT DISTINCT item.job_id, 'cancelled_again'
           FROM (SELECT DISTINCT again.job_id FROM awa.repeated_cancellations() again
                  WHERE again.job_id = ANY (p_ids)) repeated
-         CROSS JOIN LATERAL (SELECT * FROM awa.batch_operation_items own
-                              WHERE own.operation_id = operation.undo_of
-                                AND own.job_id = repeated.job_id OFFSET 0) item,
+         CROSS JOIN awa.item_of(operation.undo_of, repeated.job_id) item,
                awa.cancelled_again_since(item.job_id, item.before, item.lane_id, item.processed_at)
          WHERE (SELECT job.state FROM awa.finished_jobs job WHERE job.job_id = item.job_id)
                = 'cancelled';

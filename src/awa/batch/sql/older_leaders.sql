@@ -1,19 +1,11 @@
 -- A leader of an older release must refuse the operations that it doesn't understand. It rejects
--- unknown kinds, fields and values itself, and `explain_older_leader` adds the advice. Whatever it
--- would misread needs a trigger with awa.refuse_older_leader.
+-- unknown kinds, fields and values itself, and `explain_older_leader` adds the advice. If it
+-- can't run any operation, awa.for_chunks makes it wait.
 
 -- Returns whether the runner of this step is older than a schema version.
 CREATE OR REPLACE FUNCTION awa.is_older_leader(p_version int) RETURNS boolean
 LANGUAGE sql STABLE
-    RETURN coalesce(nullif(current_setting('awa.leader_version', true), '')::int, 0) < p_version;
-
--- Rolls back a step, which fails its operation. The argument says what the leader can't do.
-CREATE OR REPLACE FUNCTION awa.refuse_older_leader() RETURNS trigger
-LANGUAGE plpgsql VOLATILE AS $$
-BEGIN
-    RAISE EXCEPTION 'the maintenance leader is too old to %; finish the upgrade, and submit the '
-                    'operation again', TG_ARGV[0] USING ERRCODE = '0A000';
-END $$;
+    RETURN (nullif(current_setting('awa.leader_version', true), '')::int < p_version) IS TRUE;
 
 CREATE OR REPLACE FUNCTION awa.explain_older_leader() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$

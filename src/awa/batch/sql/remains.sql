@@ -105,15 +105,13 @@ LANGUAGE sql STABLE SET enable_seqscan = off AS $$
     UNION
     SELECT 'operation', o.id::text FROM awa.batch_operations o
      WHERE 'edit_args' IN (o.op_kind, o.spec ->> 'op_kind') AND EXISTS (
-           SELECT FROM awa.batch_operation_items i
-            WHERE i.operation_id = o.id AND i.job_id >= p_from AND i.job_id < p_below
-              AND awa.json_names((i.before ->> 'args')::json, p_values) OFFSET 0)
+           SELECT FROM awa.items_between(o.id, p_from, p_below - 1) i
+            WHERE awa.json_names((i.before ->> 'args')::json, p_values) OFFSET 0)
     UNION
     SELECT 'operation', o.id::text FROM awa.batch_operations o
      WHERE 'set_concurrency' IN (o.op_kind, o.spec ->> 'op_kind') AND EXISTS (
-           SELECT FROM awa.batch_operation_items i
-            WHERE i.operation_id = o.id AND i.job_id >= p_from AND i.job_id < p_below
-              AND awa.text_names(i.before ->> 'concurrency_key', p_values) OFFSET 0);
+           SELECT FROM awa.items_between(o.id, p_from, p_below - 1) i
+            WHERE awa.text_names(i.before ->> 'concurrency_key', p_values) OFFSET 0);
 $$;
 
 -- Returns what a job has instead of an erasure's values, where its filter looks for them: in the
@@ -260,7 +258,7 @@ $$;
 
 -- Returns the existing jobs that reruns have made of some jobs, also through other copies. It stops
 -- at the copies that an erasure (null: none) has removed, whose own copies are found from there.
--- index: batch_operation_items primary key; the indexes of awa.job_places
+-- index: batch_operation_blocks primary key; the indexes of awa.job_places
 -- bound: the operations; for each rerun, a probe for each of the jobs and their copies
 CREATE OR REPLACE FUNCTION awa.remaining_copies(p_ids bigint[], p_erasure uuid) RETURNS bigint[]
 LANGUAGE plpgsql STABLE
@@ -273,14 +271,11 @@ BEGIN
     WITH RECURSIVE family(id, is_copy) AS (
         SELECT unnest(p_ids), false
         UNION
-        SELECT c.id, true FROM family f
-         CROSS JOIN LATERAL (
-               SELECT awa.changed_job(i.job_id, i.before) AS id FROM awa.batch_operation_items i
-                WHERE i.operation_id = ANY (reruns) AND i.job_id = f.id AND i.state = 'processed'
-               OFFSET 0) c
-         WHERE NOT EXISTS (SELECT FROM awa.batch_operation_items e
-                            WHERE e.operation_id = p_erasure AND e.job_id = c.id
-                              AND e.state = 'processed' OFFSET 0)
+        SELECT copied.changed_id, true
+          FROM family f, unnest(reruns) rerun(id), awa.item_of(rerun.id, f.id) copied
+         WHERE copied.state = 'processed'
+           AND NOT EXISTS (SELECT FROM awa.item_of(p_erasure, copied.changed_id) erased
+                            WHERE erased.state = 'processed' OFFSET 0)
     )
     SELECT array_agg(f.id) INTO copies FROM family f WHERE f.is_copy;
     IF copies IS NULL THEN RETURN '{}'; END IF;

@@ -1,7 +1,7 @@
 -- Restores the values that locked jobs had before an operation changed them. Jobs that have changed
 -- since then are skipped.
 -- moves: available | scheduled | retryable | waiting_external | failed | cancelled -> any of them
--- index: batch_operation_items primary key, then the indexes of awa.relocate, awa.restore_jobs and
+-- index: batch_operation_blocks primary key, then the indexes of awa.relocate, awa.restore_jobs and
 --        awa.amend_jobs
 -- bound: the given rows, and one call of awa.relocate or awa.amend_jobs for each distinct value of
 --        `before`
@@ -86,7 +86,7 @@ END $$;
 
 -- As awa.values_to_restore, but only for the jobs that need no further check: those at the position
 -- where the operation left them. It is inlined.
--- index: batch_operation_items primary key
+-- index: batch_operation_blocks primary key
 -- bound: the given rows
 -- The attempts that a retry has set can change in place, so its jobs aren't among them.
 CREATE OR REPLACE FUNCTION awa.jobs_as_left(
@@ -97,9 +97,8 @@ LANGUAGE sql STABLE BEGIN ATOMIC
       FROM (SELECT unnest(p_ids), unnest(p_lanes), unnest(p_seqs), unnest(p_slots))
            u(id, lane_id, lane_seq, slot)
       -- A full join prevents a nested loop, and coalesce keeps the planner from simplifying it.
-      FULL JOIN (SELECT x.job_id, x.lane_seq, x.before FROM awa.batch_operation_items x
-                  WHERE x.operation_id = p_operation AND x.job_id = ANY (p_ids)
-                    AND x.state = 'processed' ORDER BY x.job_id) i ON i.job_id = u.id
+      FULL JOIN (SELECT x.job_id, x.lane_seq, x.before FROM awa.items_of(p_operation, p_ids) x
+                  WHERE x.state = 'processed') i ON i.job_id = u.id
      WHERE coalesce(i.lane_seq = u.lane_seq AND NOT i.before ?& '{state,instead_of}', false)
        AND array_remove(p_lanes, NULL) <> '{}';
 END;
@@ -134,7 +133,7 @@ LANGUAGE sql IMMUTABLE
        AND p_metadata -> '_awa_original_queue' = p_before -> 'queue';
 
 -- Returns the values that each job had before the operation, or why the job can't be restored.
--- index: batch_operation_items, lanes, deferred_jobs and finished_jobs primary keys; ready_entries
+-- index: batch_operation_blocks, lanes, deferred_jobs and finished_jobs primary keys; ready_entries
 --        (lane_id, lane_seq) for jobs with a new position
 -- bound: the given rows
 -- params: as awa.undo_changes
@@ -158,8 +157,7 @@ LANGUAGE sql VOLATILE AS $$
                          AND NOT item.before ?| '{dlq,callback_id}' THEN NULL
                     WHEN ended.job_id IS NOT NULL
                          AND (SELECT awa.is_as_ended(item_row, ended.finalized_at)
-                                FROM awa.batch_operation_items item_row
-                               WHERE item_row.ctid = item.ctid) THEN NULL
+                                FROM awa.item_of(p_operation, job.id) item_row) THEN NULL
                     WHEN ended.state = 'cancelled' THEN 'cancelled'
                     WHEN ended.job_id IS NOT NULL THEN 'finished'
 
@@ -181,11 +179,8 @@ LANGUAGE sql VOLATILE AS $$
           FROM (SELECT unnest(p_ids), unnest(p_lanes), unnest(p_seqs), unnest(p_slots))
                job(id, lane_id, lane_seq, slot)
           -- A full join prevents a nested loop. It adds no rows, because each row matches a job.
-          FULL JOIN (SELECT i.ctid, i.* FROM awa.batch_operation_items i
-                      WHERE i.operation_id = p_operation
-                        AND i.job_id = ANY (p_ids)
-                        AND i.state = 'processed'
-                      ORDER BY i.job_id) item ON item.job_id = job.id
+          FULL JOIN (SELECT * FROM awa.items_of(p_operation, p_ids)
+                      WHERE state = 'processed') item ON item.job_id = job.id
           FULL JOIN (SELECT d.* FROM awa.deferred_jobs d
                       WHERE d.job_id = ANY (awa.outside_lanes(p_ids, p_lanes))
                       ORDER BY d.job_id) deferred ON deferred.job_id = job.id
@@ -272,7 +267,7 @@ LANGUAGE sql IMMUTABLE
 -- Returns a job's current place, and the earlier places that are equivalent to it. An undo cancels
 -- out its operation, so the place after the undo is equivalent to the place before the operation.
 -- This repeats for earlier undos, until any other change ends the chain.
--- index: batch_operations (submitted_at, id), batch_operation_items primary key
+-- index: batch_operations (submitted_at, id), batch_operation_blocks primary key
 -- bound: for each step, one look-up per undo that was submitted after the operation
 -- params: the operation, the job, and when the operation changed it; the job's current values
 CREATE OR REPLACE FUNCTION awa.earlier_places(
@@ -292,13 +287,8 @@ LANGUAGE sql STABLE BEGIN ATOMIC
         SELECT s.* FROM places p CROSS JOIN LATERAL (
             SELECT b.found_seq, b.found_deferred_at, least(b.processed_at, u.processed_at)
               FROM undos o
-             CROSS JOIN LATERAL (SELECT x.job_id, x.state, x.lane_seq, x.attempt, x.processed_at
-                                   FROM awa.batch_operation_items x
-                                  WHERE x.operation_id = o.id AND x.job_id = p_id OFFSET 0) u
-             CROSS JOIN LATERAL (SELECT x.found_seq, x.found_deferred_at, x.processed_at
-                                   FROM awa.batch_operation_items x
-                                  WHERE x.operation_id = o.undo_of AND x.job_id = u.job_id
-                                 OFFSET 0) b
+             CROSS JOIN awa.item_of(o.id, p_id) u
+             CROSS JOIN awa.item_of(o.undo_of, u.job_id) b
              WHERE u.state = 'processed' AND u.processed_at < p.until AND b.processed_at > p_at
                AND num_nonnulls(b.found_seq, b.found_deferred_at) > 0
                AND awa.is_same_place(u.lane_seq, u.attempt, u.processed_at, p.seq, p_attempt,

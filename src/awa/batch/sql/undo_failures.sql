@@ -4,7 +4,7 @@
 
 -- Returns whether a workflow has failed only because of children that an undo of the operation
 -- restores, and can run again.
--- index: finished_jobs_failed_children; finished_jobs, batch_operation_items and unique_keys
+-- index: finished_jobs_failed_children; finished_jobs, batch_operation_blocks and unique_keys
 --        primary keys; the indexes of awa.open_steps and awa.copies_of
 -- bound: the failed and cancelled descendants
 CREATE OR REPLACE FUNCTION awa.is_failed_only_by(p_operation uuid, p_workflow bigint)
@@ -29,13 +29,13 @@ BEGIN
 END $$;
 
 -- Returns whether a job is as the operation has cancelled it, and no later decision keeps it so.
--- index: batch_operation_items and finished_jobs primary keys; the indexes of awa.compensated
+-- index: batch_operation_blocks and finished_jobs primary keys; the indexes of awa.compensated
 CREATE OR REPLACE FUNCTION awa.is_restorable(p_operation uuid, p_id bigint) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN EXISTS (
-        SELECT FROM awa.batch_operation_items item JOIN awa.finished_jobs job USING (job_id)
-         WHERE item.operation_id = p_operation AND item.job_id = p_id AND item.state = 'processed'
+        SELECT FROM awa.item_of(p_operation, p_id) item JOIN awa.finished_jobs job USING (job_id)
+         WHERE item.state = 'processed'
            AND item.before ->> 'state' NOT IN ('failed', 'cancelled', 'running')
            AND awa.is_as_ended(item, job.finalized_at)
            AND NOT EXISTS (SELECT FROM awa.cancelled_again_since(p_id, item.before, item.lane_id,

@@ -119,7 +119,7 @@ SELECT noted.id, jobs.id >> 12, range_agg(int8range(jobs.id, jobs.id + 1))
 -- name: has_run
 -- True for a job `j` that existed at a preview, and that a worker has handed back since: it has a
 -- new error or waits again, and no operation has changed it.
--- index: batch_operation_items primary key
+-- index: batch_operation_blocks primary key
 -- bound: the operations, and the items of those that have run since the preview
 -- params: counted_at
 CASE WHEN j.created_at <= %(counted_at)s::timestamptz

@@ -106,7 +106,7 @@ j.id <@ (SELECT range_agg(int8range(i.job_id, i.job_id + 1)) FROM ({items}) i)
 
 -- name: ordered_job
 -- Returns a job with an ordering key that an operation has changed.
--- index: batch_operation_items primary key
+-- index: batch_operation_blocks primary key
 -- bound: the changed jobs; the caller sets a short statement timeout
 -- params: id
 SELECT i.job_id FROM awa.batch_operation_items i
@@ -134,15 +134,14 @@ SELECT e.op_kind, e.spec, range_agg(int8range(j.id, j.id + 1))::text AS ids
 
 -- name: later_cancellations
 -- Returns the operations that keep an operation's jobs from being restored, the newest first.
--- index: reselected_jobs_by_operation; batch_operation_items and finished_jobs primary keys
+-- index: reselected_jobs_by_operation; batch_operation_blocks and finished_jobs primary keys
 -- bound: the jobs that later cancellations have selected again
 -- params: id, among (job ids; null: any), limit
 SELECT step.id, step.submitted_by, count(*) AS jobs
   FROM awa.batch_operations later
  CROSS JOIN LATERAL (SELECT * FROM awa.reselected_jobs k
                       WHERE k.operation_id = later.id AND k.is_in_force OFFSET 0) again
- CROSS JOIN LATERAL (SELECT * FROM awa.batch_operation_items k
-                      WHERE k.operation_id = %(id)s AND k.job_id = again.job_id OFFSET 0) item
+ CROSS JOIN awa.item_of(%(id)s, again.job_id) item
   JOIN awa.batch_operations step ON step.id = again.last_step
  WHERE later.reselected > 0
    AND later.updated_at > (SELECT o.submitted_at FROM awa.batch_operations o WHERE o.id = %(id)s)

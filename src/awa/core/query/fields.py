@@ -46,11 +46,10 @@ _OF_LETTER: Final = "(SELECT q.{} FROM awa.dlq_entries q WHERE q.job_id = j.id)"
 _CHAIN: Final = "(SELECT awa.operation_chain($value))::uuid[]"
 # A probe per job. The item of a copy has the id of its original. Null if the record was purged.
 _OF_OPERATION: Final = (
-    f"CASE WHEN {_CHAIN} IS NOT NULL THEN EXISTS (SELECT FROM awa.batch_operation_items item"
-    f" WHERE item.operation_id = ANY ({_CHAIN})"
-    " AND item.job_id = ANY (ARRAY[j.id, awa.original_of(j.metadata)])"
-    " AND item.state = 'processed' AND awa.changed_job(item.job_id, item.before) = j.id"
-    " OFFSET 0) END"
+    f"CASE WHEN {_CHAIN} IS NOT NULL THEN EXISTS (SELECT FROM (SELECT unnest({_CHAIN})) part(id),"
+    " (SELECT unnest(ARRAY[j.id, awa.original_of(j.metadata)])) listed(id),"
+    " awa.item_of(part.id, listed.id) item"
+    " WHERE item.state = 'processed' AND item.changed_id = j.id OFFSET 0) END"
 )
 
 _TIES: Final = f"awa.ties_among($value::text[], {columns_of('j')})"

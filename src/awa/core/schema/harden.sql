@@ -75,7 +75,7 @@ LANGUAGE sql VOLATILE AS $$
     SELECT unnest(CASE
                WHEN c.relname = 'plan_secret' AND p_purpose = 'viewer' THEN '{}'
                WHEN (c.relname, p_purpose) IN (('http_sessions', 'viewer'),
-                                               ('batch_operation_items', 'operator'))
+                                               ('batch_operation_blocks', 'operator'))
                    THEN '{SELECT,INSERT,DELETE}'
                WHEN p_purpose = 'viewer' OR c.relname IN
                     ('schema_migrations', 'schema_objects', 'granted_roles', 'plan_secret',

@@ -63,13 +63,12 @@ LANGUAGE sql STABLE
 
 -- Returns whether a rule may spare a job although it matches: a cancel rule spares a compensation,
 -- and a hold spares the jobs that its operation has reached.
--- index: batch_operation_items primary key
+-- index: batch_operation_blocks primary key
 CREATE OR REPLACE FUNCTION awa.may_be_spared(p_job bigint, p_metadata jsonb, p_holds uuid[])
 RETURNS SETOF boolean
 LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT p_metadata ? '_awa_compensates'
            OR p_holds IS NOT NULL AND EXISTS (
-               SELECT FROM awa.batch_operation_items item
-                WHERE item.operation_id = ANY (p_holds) AND item.job_id = p_job
-                  AND item.state <> 'pending' OFFSET 0);
+               SELECT FROM (SELECT unnest(p_holds)) hold(id), awa.item_of(hold.id, p_job) item
+                WHERE item.state <> 'pending' OFFSET 0);
 END;

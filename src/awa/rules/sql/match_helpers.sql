@@ -71,7 +71,7 @@ END;
 
 -- Returns whether a job was in one of the states that an operation selects, and the operation
 -- hasn't reached it yet. A job with a position above p_up_to was deferred at the submission.
--- index: batch_operation_items primary key
+-- index: batch_operation_blocks primary key
 CREATE OR REPLACE FUNCTION awa.awaits_operation(
     p_operation uuid, p_up_to bigint, p_states text[], p_job bigint, p_seq bigint,
     p_attempt smallint) RETURNS SETOF boolean
@@ -79,7 +79,6 @@ LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT (p_states IS NULL OR 'available' = ANY (p_states)
             OR p_seq > p_up_to
                AND CASE WHEN p_attempt > 0 THEN 'retryable' ELSE 'scheduled' END = ANY (p_states))
-           AND NOT EXISTS (SELECT FROM awa.batch_operation_items item
-                            WHERE item.operation_id = p_operation AND item.job_id = p_job
-                              AND item.state <> 'pending' OFFSET 0);
+           AND NOT EXISTS (SELECT FROM awa.item_of(p_operation, p_job) item
+                            WHERE item.state <> 'pending' OFFSET 0);
 END;

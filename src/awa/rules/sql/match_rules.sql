@@ -131,7 +131,7 @@ END $$;
 -- Returns a row for each job and each of the given rules that matches it, or (with a null verdict)
 -- can't be evaluated for it.
 -- index: the partial index of rules; ready_entries (lane_id, lane_seq); primary keys of
---        deferred_jobs, rule_jobs and batch_operation_items
+--        deferred_jobs, rule_jobs and batch_operation_blocks
 -- bound: the given jobs, times the given rules
 -- params: a lane and positions in it; ids of deferred jobs; active rules. `is_done`: the rule has
 --         moved the job since it was last scheduled, or would leave it as it is. `value_key` is
@@ -257,11 +257,10 @@ BEGIN
                            j.run_at, j.tags, j.metadata, j.errors, j.args)) = 0)
                        AND (f.operation_id IS NULL
                            OR CASE WHEN (SELECT awa.operation_chain(f.operation_id))::uuid[] IS NOT NULL
-                           THEN EXISTS (SELECT FROM awa.batch_operation_items item
-                           WHERE item.operation_id = ANY ((SELECT awa.operation_chain(f.operation_id))::uuid[])
-                           AND item.job_id = ANY (ARRAY[j.id, awa.original_of(j.metadata)])
-                           AND item.state = 'processed' AND awa.changed_job(item.job_id,
-                           item.before) = j.id OFFSET 0) END)
+                           THEN EXISTS (SELECT FROM (SELECT unnest((SELECT awa.operation_chain(f.operation_id))::uuid[])) part(id),
+                           (SELECT unnest(ARRAY[j.id, awa.original_of(j.metadata)])) listed(id),
+                           awa.item_of(part.id, listed.id) item WHERE item.state = 'processed'
+                           AND item.changed_id = j.id OFFSET 0) END)
                        AND (f.tag_prefix IS NULL OR EXISTS (SELECT FROM unnest(j.tags) t(tag)
                            WHERE starts_with(t.tag, f.tag_prefix)))
                        AND (f.concurrency_key IS NULL OR j.concurrency_key = f.concurrency_key)

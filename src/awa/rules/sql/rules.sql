@@ -435,12 +435,13 @@ BEGIN
     VALUES (p_id, rule.action, rule.filter, rule.spec, 'completed', rule.created_by,
             rule.created_at, now_, now_, jobs, jobs, now_ + make_interval(secs => p_retention_s),
             rule.reason);
-    INSERT INTO awa.batch_operation_items
-           (operation_id, job_id, state, processed_at, lane_id, lane_seq, slot, before, attempt,
-            found_seq, found_deferred_at)
-    SELECT p_id, ruled.job_id, 'processed', ruled.at, ruled.lane_id, ruled.lane_seq, ruled.slot,
-           ruled.before, ruled.attempt, ruled.found_seq, ruled.found_deferred_at
-      FROM awa.rule_jobs ruled WHERE ruled.rule_id = p_id AND ruled.outcome = 'changed';
+    PERFORM awa.store_items(p_id, array_agg(ROW(
+                ruled.job_id, 'processed', NULL, NULL, ruled.before, ruled.lane_id, ruled.lane_seq,
+                ruled.slot, ruled.attempt, ruled.found_seq, ruled.found_deferred_at, ruled.at
+            )::awa.new_item))
+       FROM awa.rule_jobs ruled
+      WHERE ruled.rule_id = p_id AND ruled.outcome = 'changed'
+      GROUP BY ruled.job_id / 4096;  -- limits the size of an array
     INSERT INTO awa.batch_operation_totals SELECT p_id, 'processed', 'changed', jobs WHERE jobs > 0;
     INSERT INTO awa.fleet_operations (operation_id, databases, left_out)
     SELECT p_id, rule.databases, '{}' WHERE rule.databases IS NOT NULL;

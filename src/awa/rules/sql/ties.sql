@@ -143,11 +143,10 @@ BEGIN
                     j.metadata, j.errors, j.args)) = 0)
                 AND (f.operation_id IS NULL
                     OR CASE WHEN (SELECT awa.operation_chain(f.operation_id))::uuid[] IS NOT NULL
-                    THEN EXISTS (SELECT FROM awa.batch_operation_items item
-                    WHERE item.operation_id = ANY ((SELECT awa.operation_chain(f.operation_id))::uuid[])
-                    AND item.job_id = ANY (ARRAY[j.id, awa.original_of(j.metadata)])
-                    AND item.state = 'processed' AND awa.changed_job(item.job_id,
-                    item.before) = j.id OFFSET 0) END)
+                    THEN EXISTS (SELECT FROM (SELECT unnest((SELECT awa.operation_chain(f.operation_id))::uuid[])) part(id),
+                    (SELECT unnest(ARRAY[j.id, awa.original_of(j.metadata)])) listed(id),
+                    awa.item_of(part.id, listed.id) item WHERE item.state = 'processed'
+                    AND item.changed_id = j.id OFFSET 0) END)
                 AND (f.tag_prefix IS NULL OR EXISTS (SELECT FROM unnest(j.tags) t(tag)
                     WHERE starts_with(t.tag, f.tag_prefix)))
                 AND (f.concurrency_key IS NULL OR j.concurrency_key = f.concurrency_key)
@@ -205,11 +204,10 @@ BEGIN
                    j.metadata))
                AND (f.operation_id IS NULL
                    OR CASE WHEN (SELECT awa.operation_chain(f.operation_id))::uuid[] IS NOT NULL
-                   THEN EXISTS (SELECT FROM awa.batch_operation_items item
-                   WHERE item.operation_id = ANY ((SELECT awa.operation_chain(f.operation_id))::uuid[])
-                   AND item.job_id = ANY (ARRAY[j.id, awa.original_of(j.metadata)])
-                   AND item.state = 'processed' AND awa.changed_job(item.job_id,
-                   item.before) = j.id OFFSET 0) END)
+                   THEN EXISTS (SELECT FROM (SELECT unnest((SELECT awa.operation_chain(f.operation_id))::uuid[])) part(id),
+                   (SELECT unnest(ARRAY[j.id, awa.original_of(j.metadata)])) listed(id),
+                   awa.item_of(part.id, listed.id) item WHERE item.state = 'processed'
+                   AND item.changed_id = j.id OFFSET 0) END)
                AND (f.tag_prefix IS NULL OR EXISTS (SELECT FROM unnest(j.tags) t(tag)
                    WHERE starts_with(t.tag, f.tag_prefix)))
                AND (f.concurrency_key IS NULL OR j.concurrency_key = f.concurrency_key)

@@ -10,7 +10,7 @@ LANGUAGE sql STABLE
 
 -- Counts the outcomes of the jobs that a breaker held for a value, or that failed during its
 -- outage. `delayed` counts the jobs that have completed or still can.
--- index: rule_jobs, deferred_jobs and batch_operation_items primary keys, the indexes of
+-- index: rule_jobs, deferred_jobs and batch_operation_blocks primary keys, the indexes of
 --        awa.job_places
 -- bound: the jobs of the rule, and the value's failures
 -- A waiting job that no worker would start any more counts as expired. Completed jobs lose their
@@ -43,10 +43,9 @@ BEGIN
               FROM affected WHERE affected.is_deferred
             UNION ALL
             SELECT CASE WHEN job.id IS NULL AND EXISTS (
-                            SELECT FROM awa.batch_operation_items item
-                             WHERE item.operation_id = ANY (deleting)
-                               AND item.job_id = affected.job_id
-                               AND item.state = 'processed')
+                            SELECT FROM unnest(deleting) deletion(id),
+                                        awa.item_of(deletion.id, affected.job_id) item
+                             WHERE item.state = 'processed')
                         THEN 'deleted'
                         WHEN job.id IS NULL THEN 'completed'
                         WHEN job.state = 'cancelled' AND job.errors -> -1 ->> 'kind' = 'Expired'

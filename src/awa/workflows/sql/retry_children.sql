@@ -4,7 +4,7 @@
 -- again unless it has been compensated, and the leader then revives its children.
 
 -- Returns the given jobs that an operation has selected but not yet changed.
--- index: the partial index of active operations; batch_operation_items primary key
+-- index: the partial index of active operations; batch_operation_blocks primary key
 -- bound: the given jobs, times the active operations
 -- params: job ids; the kinds of running operations to consider (null: all, also if they are paused)
 CREATE OR REPLACE FUNCTION awa.pending_in_operations(p_ids bigint[], p_kinds text[])
@@ -14,9 +14,7 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bit
 BEGIN
     RETURN ARRAY(
         SELECT item.job_id FROM awa.batch_operations operation
-         CROSS JOIN LATERAL (SELECT item.job_id, item.state FROM awa.batch_operation_items item
-                              WHERE item.operation_id = operation.id AND item.job_id = ANY (p_ids)
-                              ORDER BY item.job_id OFFSET 0) item
+         CROSS JOIN awa.items_of(operation.id, p_ids) item
          WHERE operation.state IN ('pending', 'scanning', 'running', 'paused', 'cancelling')
            AND (p_kinds IS NULL
                 OR operation.state = 'running' AND operation.op_kind = ANY (p_kinds))

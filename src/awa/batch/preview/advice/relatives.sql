@@ -44,21 +44,19 @@ SELECT (SELECT cardinality(w.ids) FROM started w) AS workflows,
 -- name: undone_relatives
 -- Counts the children that were cancelled with an operation's workflows, and the jobs of
 -- awa.on_cancel that the open copies of a rerun have recorded.
--- index: the primary keys of batch_operation_items and finished_jobs
+-- index: the primary keys of batch_operation_blocks and finished_jobs
 -- bound: cancelled_children, and the items of a rerun; the caller sets a short statement timeout
 -- params: id (the operation)
 SELECT count(c.before) AS restored,
        awa.count_cancel_jobs(ARRAY(
            SELECT w.id FROM unnest(awa.with_journal(ARRAY(
-                  SELECT (x.before -> 'copy_id')::bigint FROM awa.batch_operation_items x
+                  SELECT x.changed_id FROM awa.batch_operation_items x
                    WHERE x.operation_id = %(id)s AND x.state = 'processed' AND 'rerun' = (
                          SELECT o.op_kind FROM awa.batch_operations o WHERE o.id = %(id)s)))) w(id)
             WHERE NOT EXISTS (SELECT FROM awa.finished_jobs e WHERE e.job_id = w.id OFFSET 0)))
            AS on_cancel
   FROM awa.cancelled_children c JOIN awa.finished_jobs f USING (job_id, finalized_at)
-  JOIN awa.batch_operation_items i
-    ON i.operation_id = %(id)s AND i.state = 'processed'
-   AND i.job_id = c.workflow_id
+  JOIN awa.item_of(%(id)s, c.workflow_id) i ON i.state = 'processed'
  WHERE NOT EXISTS (SELECT FROM awa.repeated_cancellations() again
                     WHERE again.job_id = c.job_id AND again.at > c.finalized_at)
    AND NOT EXISTS (SELECT FROM awa.repeated_cancellations() again

@@ -10,11 +10,7 @@ SELECT i.operation_id, i.job_id, i.state, i.reason, i.error, i.processed_at,
             WHEN i.before IS NOT NULL THEN jsonb_build_object(
                 'args', jsonb_build_object('_awa_omitted', 'too large to show')) END AS before,
        (SELECT o.spec -> 'rename' FROM awa.batch_operations o WHERE o.id = %(id)s) AS renames
-  FROM (SELECT * FROM awa.batch_operation_items
-         WHERE operation_id = %(id)s AND job_id > %(after)s
-           AND (%(outcome)s::text IS NULL OR state = %(outcome)s)
-           AND (%(reason)s::text IS NULL OR reason = %(reason)s)
-         ORDER BY job_id LIMIT %(limit)s) i
+  FROM awa.items_after(%(id)s, %(after)s, %(limit)s, %(outcome)s, %(reason)s) i
  ORDER BY i.job_id
 
 

@@ -1,6 +1,6 @@
 -- name: arrivals
 -- Counts the jobs that need the change of an operation chain, but began to match too late for it.
--- index: the indexes of {jobs}; batch_operations (first_operation), batch_operation_items primary
+-- index: the indexes of {jobs}; batch_operations (first_operation), batch_operation_blocks primary
 --        key
 -- bound: the backlog; the caller sets a statement timeout
 -- params: first (operation), bound (its greatest job id), selected_at (when it selected its jobs),
@@ -16,5 +16,4 @@ WITH later AS MATERIALIZED (
 SELECT count(*) AS jobs
   FROM later, chain
  WHERE later.id > %(bound)s
-    OR NOT EXISTS (SELECT FROM awa.batch_operation_items item
-                    WHERE item.operation_id = ANY (chain.ids) AND item.job_id = later.id OFFSET 0)
+    OR NOT EXISTS (SELECT FROM unnest(chain.ids) part(id), awa.item_of(part.id, later.id) OFFSET 0)

@@ -1,6 +1,6 @@
 -- name: held_jobs
 -- Counts the waiting jobs that the hold of an operation covers, whether parked or in their lanes.
--- index: the indexes of {jobs}; rules and batch_operation_items primary keys
+-- index: the indexes of {jobs}; rules and batch_operation_blocks primary keys
 -- bound: the backlog and the items; the caller sets a statement timeout
 -- params: id (operation), and the parameters of its filter without the states
 -- A hold on scheduled or retryable jobs keeps them when they become due.

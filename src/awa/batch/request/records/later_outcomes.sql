@@ -7,14 +7,14 @@ SELECT m.queue, m.paused_at FROM awa.queue_meta m WHERE m.queue = ANY (%(queues)
 
 -- name: since
 -- Counts the jobs that an operation changed by what became of them, and failed ones by cause.
--- index: batch_operation_items, deferred_jobs and finished_jobs primary keys
+-- index: batch_operation_blocks, deferred_jobs and finished_jobs primary keys
 -- bound: the items of the operation, the running jobs, and sample_max calls of awa.find_job
 -- params: id, sample_max, unretried (the fate of failed jobs without a newer error)
 -- Jobs in lanes are slow to look up, so they are sampled. `weight` is the number of jobs that a
 -- sampled one represents. Running jobs are too few for a sample. Those that a worker has claimed
 -- beyond its slots count as waiting.
 WITH changed AS MATERIALIZED (  -- of a rerun, the copies
-    SELECT coalesce((x.before -> 'copy_id')::bigint, x.job_id) AS job_id, x.processed_at
+    SELECT x.changed_id AS job_id, x.processed_at
       FROM awa.batch_operation_items x WHERE x.operation_id = %(id)s AND x.state = 'processed'
 ), claimed AS MATERIALIZED (
     SELECT k.*, row_number() OVER (PARTITION BY k.runtime_id, k.queue) AS position

@@ -1,6 +1,6 @@
 -- name: remaining
 -- Counts by state the matching jobs that an operation was meant to change and hasn't changed.
--- index: the indexes of {jobs}; batch_operation_items and announced_skips primary keys
+-- index: the indexes of {jobs}; batch_operation_blocks and announced_skips primary keys
 -- bound: the backlog and the items; the caller sets a statement timeout
 -- params: id (operation), bound (greatest job id), selected_at (later jobs weren't meant), ids_max,
 --         whole (whether to return all ids), looked_up_max, operations (those whose changes
@@ -10,19 +10,24 @@ WITH matched AS MATERIALIZED (
            (greatest(j.created_at, {since}) > %(selected_at)s) IS TRUE AS is_later
       FROM {jobs} j
      WHERE {filter} AND j.id <= %(bound)s AND ({unchanged}) IS NOT TRUE
-), settled AS NOT MATERIALIZED (  -- changed, or skipped on purpose
-    SELECT i.job_id FROM awa.batch_operation_items i
+), items AS NOT MATERIALIZED (  -- those of a few matching jobs, or else all
+    SELECT i.job_id, i.state, i.reason
+      FROM unnest(%(operations)s::uuid[]) part(id), matched f, awa.item_of(part.id, f.id) i
+     WHERE (SELECT count(*) <= %(looked_up_max)s FROM matched)
+    UNION ALL
+    SELECT i.job_id, i.state, i.reason FROM awa.batch_operation_items i
      WHERE i.operation_id = ANY (%(operations)s::uuid[])
-       AND (i.state = 'processed' OR i.state = 'skipped' AND i.reason NOT IN (
-                'claimed', 'finished', 'cancelled', 'waiting_external', 'filter_drift'))
+       AND (SELECT count(*) > %(looked_up_max)s FROM matched)
+), settled AS NOT MATERIALIZED (  -- changed, or skipped on purpose
+    SELECT i.job_id FROM items i
+     WHERE i.state = 'processed' OR i.state = 'skipped' AND i.reason NOT IN (
+               'claimed', 'finished', 'cancelled', 'waiting_external', 'filter_drift')
     UNION ALL
     SELECT s.job_id FROM awa.announced_skips s WHERE s.operation_id = %(id)s
 ), unchanged AS MATERIALIZED (
     SELECT f.* FROM matched f
-     WHERE CASE WHEN (SELECT count(*) <= %(looked_up_max)s FROM matched)
-                THEN EXISTS (SELECT FROM settled s WHERE s.job_id = f.id OFFSET 0)
-                ELSE f.id <@ (SELECT range_agg(int8range(s.job_id, s.job_id + 1)) FROM settled s)
-           END IS NOT TRUE
+     WHERE (f.id <@ (SELECT range_agg(int8range(s.job_id, s.job_id + 1)) FROM settled s))
+           IS NOT TRUE
 ), unsettled AS MATERIALIZED (  -- without the jobs that a later decision has settled
     SELECT f.* FROM unchanged f
      WHERE (f.id <@ (SELECT range_agg(int8range(o.job_id, o.job_id + 1))
@@ -43,9 +48,8 @@ SELECT coalesce(jsonb_object_agg(k.state, k.jobs), jsonb_build_object()) AS by_s
 {filter} AND (j.state = ANY (%(named)s::text[])
     OR 'retryable' = ANY (%(named)s::text[]) AND j.state IN ('available', 'running')
        AND j.errors <> '[]'
-    OR j.state = 'running' AND EXISTS (SELECT FROM awa.batch_operation_items i
-                                        WHERE i.operation_id = ANY (%(operations)s::uuid[])
-                                          AND i.job_id = j.id OFFSET 0))
+    OR j.state = 'running' AND EXISTS (SELECT FROM unnest(%(operations)s::uuid[]) part(id),
+                                                   awa.item_of(part.id, j.id) OFFSET 0))
 
 
 -- name: store_remaining

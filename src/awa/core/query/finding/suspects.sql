@@ -43,7 +43,7 @@ SELECT coalesce(range_agg(int8range(k.id, k.id + 1)), int8multirange())::text AS
 
 -- name: operation_suspects
 -- Returns the jobs of an operation from {by_id} if it {is_small}, and otherwise from {by_walk}.
--- index: the indexes of {by_id}; batch_operation_items primary key
+-- index: the indexes of {by_id}; batch_operation_blocks primary key
 -- bound: a multiple of the operation's items
 -- params: f_operation_id
 ((SELECT * FROM {by_id} s
@@ -70,7 +70,7 @@ SELECT coalesce(range_agg(int8range(k.id, k.id + 1)), int8multirange())::text AS
 
 -- name: operation_ids
 -- Returns the ids of an operation's jobs, or null if it has more than max_jobs.
--- index: batch_operation_items primary key
+-- index: batch_operation_blocks primary key
 -- bound: the operation's items
 -- params: operation, max_jobs (null: any number)
 SELECT CASE WHEN (awa.operation_size(%(operation)s) > %(max_jobs)s::bigint) IS NOT TRUE

@@ -1,7 +1,7 @@
 -- Cancels the jobs of last attempts that have just ended without a final outcome, and returns the
 -- positions of these attempts. batch/sql/cancel_attempts.sql makes an attempt the last one.
 -- moves: available | scheduled | retryable | waiting_external -> cancelled
--- index: last_attempts and batch_operation_items primary keys, reselected_jobs_by_job; the indexes
+-- index: last_attempts and batch_operation_blocks primary keys, reselected_jobs_by_job; the indexes
 --        of awa.lock_waiting_set and awa.cancel_many
 -- bound: the given rows
 -- params: the positions of attempts that this transaction has ended
@@ -12,7 +12,6 @@ DECLARE
     was_in_bulk constant text := current_setting('awa.in_bulk', true);
     decision record;
     waiting record;
-    result record;
     ids bigint[] := '{}';
 BEGIN
     PERFORM set_config('awa.in_bulk', 'on', true);  -- see awa.report_failed_children
@@ -22,15 +21,9 @@ BEGIN
     LOOP
         SELECT * INTO waiting FROM awa.lock_waiting_set(decision.ids);
         CONTINUE WHEN waiting.ids = '{}';
-        FOR result IN SELECT * FROM awa.cancel_many(waiting.ids, waiting.lanes, waiting.seqs,
-                                                    waiting.slots, decision.reason)
-        LOOP
-            -- One by one, because a join may read all items if the statistics are outdated.
-            UPDATE awa.batch_operation_items item
-               SET before = result.before,
-                   processed_at = CASE item.state WHEN 'processed' THEN clock_timestamp() END
-             WHERE item.operation_id = decision.operation_id AND item.job_id = result.job_id;
-        END LOOP;
+        PERFORM awa.amend_item(decision.operation_id, result.job_id, result.before)
+           FROM awa.cancel_many(waiting.ids, waiting.lanes, waiting.seqs, waiting.slots,
+                                decision.reason) result;
         ids := ids || waiting.ids;
     END LOOP;
     PERFORM set_config('awa.in_bulk', coalesce(was_in_bulk, ''), true);

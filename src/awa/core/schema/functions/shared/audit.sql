@@ -107,18 +107,14 @@ END $$;
 CREATE OR REPLACE TRIGGER note_state AFTER INSERT OR UPDATE OF state ON awa.batch_operations
     FOR EACH ROW WHEN (NOT awa.is_owner()) EXECUTE FUNCTION awa.note_state();
 
--- Operators run the steps of an operation if there is no leader. They may update items only through
--- this view, so a recorded result is final. Unlike a trigger, a view costs nothing per row.
-CREATE OR REPLACE VIEW awa.pending_items AS
-    SELECT i.ctid, i.* FROM awa.batch_operation_items i WHERE i.state = 'pending';
-
--- Records who deletes items of a recent operation, once per database user.
+-- Records who deletes results of a recent operation, once per database user. Each chunk deletes
+-- pending items, and operators run chunks if there is no leader.
 CREATE OR REPLACE FUNCTION awa.note_deleted_items() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     INSERT INTO awa.batch_operation_events (operation_id, actor, from_state, to_state, reason)
     SELECT o.id, awa.actor(), o.state, o.state, 'deleted items' FROM awa.batch_operations o
-     WHERE o.id IN (SELECT operation_id FROM deleted)
+     WHERE o.id IN (SELECT operation_id FROM deleted WHERE state <> 'pending')
        AND coalesce(o.finalized_at, now()) >= awa.audit_horizon()
        AND NOT EXISTS (SELECT FROM awa.batch_operation_events e
                         WHERE e.operation_id = o.id AND e.login = session_user
@@ -126,7 +122,7 @@ BEGIN
     RETURN NULL;
 END $$;
 
-CREATE OR REPLACE TRIGGER note_deleted AFTER DELETE ON awa.batch_operation_items
+CREATE OR REPLACE TRIGGER note_deleted AFTER DELETE ON awa.batch_operation_blocks
     REFERENCING OLD TABLE AS deleted
     FOR EACH STATEMENT WHEN (NOT awa.is_owner()) EXECUTE FUNCTION awa.note_deleted_items();
 

@@ -279,18 +279,6 @@ END $$;
 CREATE OR REPLACE TRIGGER take_list BEFORE INSERT ON awa.batch_operations
     FOR EACH ROW WHEN (new.filter ?| '{args_in,ids_in,ids}') EXECUTE FUNCTION awa.take_list();
 
--- Returns an operation for its chunks. They compare no ids, so its filter keeps only the first id.
-CREATE OR REPLACE FUNCTION awa.for_chunks(p_operation awa.batch_operations)
-RETURNS awa.batch_operations
-LANGUAGE plpgsql IMMUTABLE AS $$
-BEGIN
-    IF p_operation.state = 'running' AND p_operation.filter ? 'ids' THEN
-        p_operation.filter := p_operation.filter - 'ids' || jsonb_build_object(
-            'ids', jsonb_path_query_array(p_operation.filter, '$.ids[0]'));
-    END IF;
-    RETURN p_operation;
-END $$;
-
 -- Deletes what belongs to the filter of an operation, when it is deleted or erased. The values
 -- without a job outlast an erasure if the report was complete when the erasure removed its own.
 CREATE OR REPLACE FUNCTION awa.release_list() RETURNS trigger

@@ -67,11 +67,6 @@ BEGIN
     RETURN chain;
 END $$;
 
--- Returns the job that an item has changed. For a rerun, that is the copy.
-CREATE OR REPLACE FUNCTION awa.changed_job(p_job_id bigint, p_before jsonb) RETURNS bigint
-LANGUAGE sql IMMUTABLE PARALLEL SAFE
-    RETURN coalesce((p_before -> 'copy_id')::bigint, p_job_id);
-
 -- Returns the job of which a rerun has made this copy, or null. SQL can enqueue any metadata.
 CREATE OR REPLACE FUNCTION awa.original_of(p_metadata jsonb) RETURNS bigint
 LANGUAGE sql IMMUTABLE PARALLEL SAFE
@@ -80,14 +75,13 @@ LANGUAGE sql IMMUTABLE PARALLEL SAFE
 
 -- Returns the copies that reruns have made of a job, except those that an undo has cancelled. A
 -- deleted copy counts, because it may have done the work. It is inlined.
--- index: batch_operations_reruns; batch_operation_items and finished_jobs primary keys
+-- index: batch_operations_reruns; batch_operation_blocks and finished_jobs primary keys
 -- bound: one probe for each rerun whose record is kept
 CREATE OR REPLACE FUNCTION awa.copies_of(p_id bigint) RETURNS TABLE (id bigint)
 LANGUAGE sql STABLE PARALLEL SAFE BEGIN ATOMIC
     SELECT c.id
-      FROM (SELECT awa.changed_job(i.job_id, i.before) AS id FROM awa.batch_operation_items i
-             WHERE i.job_id = p_id AND i.state = 'processed' AND i.operation_id = ANY (ARRAY(
-                   SELECT o.id FROM awa.batch_operations o WHERE o.op_kind = 'rerun')) OFFSET 0) c
+      FROM (SELECT i.changed_id AS id FROM awa.batch_operations o, awa.item_of(o.id, p_id) i
+             WHERE o.op_kind = 'rerun' AND i.state = 'processed' OFFSET 0) c
      WHERE (SELECT f.state = 'cancelled' AND f.errors #>> '{-1,error}' ^@ 'its rerun was undone'
               FROM awa.finished_jobs f WHERE f.job_id = c.id) IS NOT TRUE;
 END;
@@ -100,14 +94,14 @@ LANGUAGE sql STABLE
                     WHERE o.op_kind = 'rerun' AND o.spec ->> 'from_step' IS NOT NULL);
 
 -- Returns the jobs that an operation and its continuations have changed, in ascending order.
--- index: batch_operation_items primary key
+-- index: batch_operation_blocks primary key
 -- bound: their items
 CREATE OR REPLACE FUNCTION awa.jobs_of_operation(p_id text) RETURNS bigint[]
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
     chain constant uuid[] := awa.operation_chain(p_id);
 BEGIN
-    RETURN ARRAY(SELECT DISTINCT awa.changed_job(i.job_id, i.before)
+    RETURN ARRAY(SELECT DISTINCT i.changed_id
                    FROM awa.batch_operation_items i
                   WHERE i.operation_id = ANY (chain) AND i.state = 'processed' ORDER BY 1);
 END $$;

@@ -40,7 +40,7 @@ BEGIN
          WHERE c.relnamespace = 'awa'::regnamespace AND c.relkind = 'r' AND s.sequence IS NOT NULL
            AND a.atttypid IN ('int'::regtype, 'bigint'::regtype)
            -- An operation can name ids that never existed.
-           AND c.relname <> 'batch_operation_items'
+           AND c.relname <> 'batch_operation_blocks'
          GROUP BY 1, 2
     LOOP
         EXECUTE format('SELECT setval(%1$L, u.n) FROM %1$s s, (SELECT greatest(%2$s) FROM %3$s) u(n)
