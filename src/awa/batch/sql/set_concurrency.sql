@@ -67,8 +67,8 @@ END $$;
 -- Returns the result of an edit for a running job, or none while the edit waits for the attempt.
 -- index: batch_operations primary key
 -- params: the edit; the job, and whether it has the new values already
--- Without a result, the job's item stays pending, so a later pass changes the job if its attempt has
--- failed. The pauses after the first ten passes add up to 31 s: see run/chunk.py.
+-- Without a result, the job's item stays pending, so a later pass changes the job if its attempt
+-- has failed. The pauses after the first ten passes add up to 31 s: see run/chunk.py.
 CREATE OR REPLACE FUNCTION awa.skip_running(p_operation uuid, p_id bigint, p_is_unchanged boolean)
 RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE AS $$

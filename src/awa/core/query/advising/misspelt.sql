@@ -17,9 +17,10 @@ SELECT meant AS name
 
 
 -- name: similar_values
--- Returns the values of selected jobs that are similar to the typed ones, each with one of its jobs.
+-- Returns the values of selected jobs that are similar to the typed ones, each with such a job.
 -- bound: the whole store; the caller sets a time limit
 -- params: noun, typed, and the parameters of the filter
 SELECT meant.typed, meant.name, selected.id AS job_id
   FROM awa.similar_values(%(noun)s, %(typed)s) meant
- CROSS JOIN LATERAL (SELECT j.id FROM {jobs} j WHERE j.id <@ meant.ids AND {filter} LIMIT 1) selected
+ CROSS JOIN LATERAL (SELECT j.id FROM {jobs} j WHERE j.id <@ meant.ids AND {filter}
+                      LIMIT 1) selected

@@ -5,8 +5,8 @@
 -- Returns a result for each job: `moved`, or that of awa.refuse_families or awa.refuse_duplicates.
 -- The first can refuse workflows (jobs with a journal) and their children, and the second jobs with
 -- a unique key. It comes second because it takes the keys, which a refused job must not hold.
--- A job that waits for its callback again gets the response that has arrived in the meantime, unless
--- awa.refuse_waits refuses it.
+-- A job that waits for its callback again gets the response that has arrived in the meantime,
+-- unless awa.refuse_waits refuses it.
 -- `has_children` means that some of the revived jobs are themselves children of a workflow.
 CREATE OR REPLACE FUNCTION awa.revive_jobs(p_changes awa.job_change[])
 RETURNS SETOF awa.change_result

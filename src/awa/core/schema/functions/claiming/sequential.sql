@@ -266,8 +266,8 @@ BEGIN
                AND d.has_turn IS NOT TRUE);
 END $$;
 
--- Returns the failed jobs with the concurrency limit 1, after whose first failure a later job of the
--- same kind and key has started. A job that halts its key is never among them.
+-- Returns the failed jobs with the concurrency limit 1, after whose first failure a later job of
+-- the same kind and key has started. A job that halts its key is never among them.
 -- index: the indexes of awa.lane_states_of
 -- bound: finished_jobs; if it has such a failed job, also deferred_jobs and the ring, because an
 --        index of their keys would slow down every job
@@ -317,8 +317,8 @@ BEGIN
                     SELECT job_id, kind, concurrency_key, NULL, turn_at FROM others
                      WHERE lane_seq IS NULL OR lane_seq <@ (
                                SELECT range_agg(int8range(entry.lane_seq, entry.lane_seq + 1))
-                                 FROM awa.lane_states_of(ARRAY(
-                                          SELECT job_id FROM others WHERE lane_seq IS NOT NULL)) entry
+                                 FROM awa.lane_states_of(ARRAY(SELECT job_id FROM others
+                                                                WHERE lane_seq IS NOT NULL)) entry
                                 WHERE entry.state IN ('running', 'completed'))) job
         )
         SELECT coalesce(range_agg(int8range(job_id, job_id + 1)), '{}') FROM compared

@@ -207,8 +207,9 @@ BEGIN
            AND item.before @> waited AND (item.processed_at < job.finalized_at) IS NOT TRUE);
 END $$;
 
--- Locks the callbacks for which cancelled jobs are to wait again. Returns `locked` for the jobs whose
--- callback another transaction has locked, and `cancelled` if it has timed out since it was checked.
+-- Locks the callbacks for which cancelled jobs are to wait again. Returns `locked` for the jobs
+-- whose callback another transaction has locked, and `cancelled` if it has timed out since the
+-- caller checked it.
 -- index: callbacks primary key
 -- bound: the given rows
 -- A response locks its callback and then the job, so waiting here could deadlock.

@@ -108,7 +108,8 @@ LANGUAGE sql STABLE BEGIN ATOMIC
                ELSE ARRAY[awa.metadata_key(job.metadata, awa.metadata_path(p_noun))] END)
       FROM (SELECT job_id, tags, concurrency_key, metadata, args FROM awa.deferred_jobs
             UNION ALL SELECT job_id, tags, concurrency_key, metadata, args FROM awa.finished_jobs
-            UNION ALL SELECT job_id, tags, concurrency_key, metadata, args FROM awa.ready_entries) job
+            UNION ALL SELECT job_id, tags, concurrency_key, metadata, args FROM awa.ready_entries
+           ) job
      WHERE p_noun NOT IN ('dlq', 'release')
     UNION ALL
     SELECT letter.job_id, letter.reason FROM awa.dlq_entries letter WHERE p_noun = 'dlq'
@@ -138,8 +139,8 @@ LANGUAGE sql IMMUTABLE BEGIN ATOMIC
              WHERE excluded -> field.name -> '_awa_nested' IS NULL
             UNION ALL
             SELECT 'arg:' || (argument ->> 'key'), argument -> 'value'
-              FROM jsonb_path_query(p_filter, '$.exclude[*].args_contains.keyvalue()', silent => true)
-                   argument
+              FROM jsonb_path_query(p_filter, '$.exclude[*].args_contains.keyvalue()',
+                                    silent => true) argument
              WHERE jsonb_typeof(argument -> 'value') = 'string'
                AND strpos(argument ->> 'key', '.') = 0) term(noun, names),
            jsonb_path_query(term.names, '$[*] ? (@.type() == "string")') typed;
