@@ -98,8 +98,8 @@ CREATE OR REPLACE TRIGGER choose_term BEFORE INSERT OR UPDATE OF filter, job_ids
     EXECUTE FUNCTION awa.choose_term();
 
 -- Returns the enforced rules that can match some jobs, in groups with the jobs that they can match.
--- index: rules_by_term_name, rules_by_term_hash, rules primary key; ready_entries (lane_id,
---        lane_seq), deferred_jobs primary key
+-- index: rules_without_term, rules_by_term_name, rules_by_term_hash, rules primary key;
+--        ready_entries (lane_id, lane_seq), deferred_jobs primary key
 -- bound: the given jobs, times the names in use; the rules without a term
 -- params: as awa.match_rules
 CREATE OR REPLACE FUNCTION awa.rules_to_check(p_lane int, p_seqs int8multirange,
@@ -125,10 +125,10 @@ BEGIN
 
     -- 2. Read the jobs' values. The recursion jumps from one name to the next in the index.
     WITH RECURSIVE names(name) AS (
-        SELECT min(stored.term_name) FROM awa.rules stored WHERE stored.ended_at IS NULL
+        SELECT min(stored.term_name) FROM awa.rules stored WHERE stored.term_name IS NOT NULL
         UNION ALL
         SELECT (SELECT min(stored.term_name) FROM awa.rules stored
-                 WHERE stored.ended_at IS NULL AND stored.term_name > names.name)
+                 WHERE stored.term_name > names.name)
           FROM names WHERE names.name IS NOT NULL
     ), jobs AS MATERIALIZED (
         SELECT entry.job_id, entry.lane_seq, entry.kind, entry.tags, entry.args, entry.metadata,
