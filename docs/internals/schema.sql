@@ -250,6 +250,20 @@ CREATE TYPE awa.move_plan AS (
 	firsts integer[],
 	targets integer[]
 );
+CREATE TYPE awa.new_item AS (
+	job_id bigint,
+	state text,
+	reason text,
+	error text,
+	before jsonb,
+	lane_id integer,
+	lane_seq bigint,
+	slot smallint,
+	attempt smallint,
+	found_seq bigint,
+	found_deferred_at timestamp with time zone,
+	processed_at timestamp with time zone
+);
 CREATE TYPE awa.new_places AS (
 	ids bigint[],
 	lanes integer[],
@@ -470,10 +484,10 @@ CREATE TABLE awa.deferred_jobs (
     CONSTRAINT deferred_jobs_queue_check CHECK (((length(queue) >= 1) AND (length(queue) <= 200))),
     CONSTRAINT deferred_jobs_state_check CHECK ((state = ANY (ARRAY['scheduled'::text, 'retryable'::text, 'waiting_external'::text, 'available'::text])))
 );
-CREATE TABLE awa.batch_operation_items (
-    operation_id uuid NOT NULL,
-    job_id bigint NOT NULL,
-    state text DEFAULT 'pending'::text NOT NULL,
+CREATE TABLE awa.batch_operation_blocks (
+    operation_id uuid CONSTRAINT batch_operation_items_operation_id_not_null NOT NULL,
+    first_id bigint CONSTRAINT batch_operation_items_job_id_not_null NOT NULL,
+    state text DEFAULT 'pending'::text CONSTRAINT batch_operation_items_state_not_null NOT NULL,
     error text,
     processed_at timestamp with time zone,
     reason text,
@@ -484,9 +498,52 @@ CREATE TABLE awa.batch_operation_items (
     attempt smallint,
     found_seq bigint,
     found_deferred_at timestamp with time zone,
-    CONSTRAINT batch_operation_items_state_check CHECK ((state = ANY (ARRAY['pending'::text, 'processed'::text, 'skipped'::text, 'errored'::text])))
-)
-WITH (fillfactor='40');
+    offsets smallint[],
+    lane_seqs bigint[],
+    befores jsonb[],
+    found_seqs bigint[],
+    found_deferred_ats timestamp with time zone[],
+    CONSTRAINT batch_operation_blocks_state_check CHECK ((state = ANY (ARRAY['pending'::text, 'processed'::text, 'skipped'::text, 'errored'::text])))
+);
+CREATE VIEW awa.block_items AS
+ SELECT block.operation_id,
+    (awa.range_start(block.first_id) + own.job_offset) AS job_id,
+    block.state,
+    block.error,
+    block.processed_at,
+    block.reason,
+    block.lane_id,
+    COALESCE(own.lane_seq, block.lane_seq) AS lane_seq,
+    block.slot,
+    COALESCE(own.before, block.before) AS before,
+    block.attempt,
+    COALESCE(own.found_seq, block.found_seq) AS found_seq,
+    COALESCE(own.found_deferred_at, block.found_deferred_at) AS found_deferred_at,
+    awa.changed_job((awa.range_start(block.first_id) + own.job_offset), block.before) AS changed_id,
+    block.first_id,
+    awa.block_offsets(block.first_id, block.offsets) AS offsets
+   FROM (awa.batch_operation_blocks block
+     CROSS JOIN LATERAL ( SELECT unnest(awa.block_offsets(block.first_id, block.offsets)) AS unnest,
+            unnest(block.lane_seqs) AS unnest,
+            unnest(block.befores) AS unnest,
+            unnest(block.found_seqs) AS unnest,
+            unnest(block.found_deferred_ats) AS unnest) own(job_offset, lane_seq, before, found_seq, found_deferred_at));
+CREATE VIEW awa.batch_operation_items AS
+ SELECT operation_id,
+    job_id,
+    state,
+    error,
+    processed_at,
+    reason,
+    lane_id,
+    lane_seq,
+    slot,
+    before,
+    attempt,
+    found_seq,
+    found_deferred_at,
+    changed_id
+   FROM awa.block_items;
 CREATE SEQUENCE awa.workflow_step_ids
     START WITH 1
     INCREMENT BY 1
@@ -1305,6 +1362,15 @@ CREATE TABLE awa.activity_totals (
     CONSTRAINT activity_totals_scope_check CHECK ((scope = ANY (ARRAY['queue'::text, 'kind'::text])))
 )
 WITH (fillfactor='50');
+CREATE TABLE awa.dlq_entries (
+    job_id bigint NOT NULL,
+    dlq_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    reason text NOT NULL,
+    queue text NOT NULL,
+    kind text NOT NULL,
+    fingerprint text NOT NULL,
+    error text
+);
 CREATE TABLE awa.stopping_handlers (
     key_hash bigint NOT NULL,
     lane_seq bigint NOT NULL,
@@ -1590,15 +1656,6 @@ CREATE TABLE awa.cron_ticks (
 CREATE TABLE awa.descendant_searches (
     operation_id uuid NOT NULL,
     after_id bigint NOT NULL
-);
-CREATE TABLE awa.dlq_entries (
-    job_id bigint NOT NULL,
-    dlq_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    reason text NOT NULL,
-    queue text NOT NULL,
-    kind text NOT NULL,
-    fingerprint text NOT NULL,
-    error text
 );
 CREATE VIEW awa.rule_actions AS
  SELECT action,
@@ -2505,23 +2562,6 @@ ALTER TABLE awa.owed_follow_ups ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY
     NO MAXVALUE
     CACHE 1
 );
-CREATE VIEW awa.pending_items AS
- SELECT ctid,
-    operation_id,
-    job_id,
-    state,
-    error,
-    processed_at,
-    reason,
-    lane_id,
-    lane_seq,
-    slot,
-    before,
-    attempt,
-    found_seq,
-    found_deferred_at
-   FROM awa.batch_operation_items i
-  WHERE (state = 'pending'::text);
 CREATE TABLE awa.plan_secret (
     single boolean DEFAULT true NOT NULL,
     secret bytea DEFAULT sha256((uuid_send(gen_random_uuid()) || uuid_send(gen_random_uuid()))) NOT NULL,
@@ -2994,12 +3034,12 @@ ALTER TABLE ONLY awa.attempts
     ADD CONSTRAINT attempts_pkey PRIMARY KEY (lane_seq);
 ALTER TABLE ONLY awa.backlog_history
     ADD CONSTRAINT backlog_history_pkey PRIMARY KEY (step_s, at, queue);
+ALTER TABLE ONLY awa.batch_operation_blocks
+    ADD CONSTRAINT batch_operation_blocks_pkey PRIMARY KEY (operation_id, first_id);
 ALTER TABLE ONLY awa.batch_operation_events
     ADD CONSTRAINT batch_operation_events_pkey PRIMARY KEY (id);
 ALTER TABLE ONLY awa.batch_operation_holds
     ADD CONSTRAINT batch_operation_holds_pkey PRIMARY KEY (id);
-ALTER TABLE ONLY awa.batch_operation_items
-    ADD CONSTRAINT batch_operation_items_pkey PRIMARY KEY (operation_id, job_id);
 ALTER TABLE ONLY awa.batch_operation_kinds
     ADD CONSTRAINT batch_operation_kinds_pkey PRIMARY KEY (name);
 ALTER TABLE ONLY awa.batch_operation_totals
@@ -3319,13 +3359,14 @@ CREATE INDEX rule_jobs_unevaluated ON awa.rule_jobs USING btree (rule_id, at) WH
 CREATE INDEX rule_starts_by_value ON awa.rule_starts USING btree (rule_id, value_key, at, total);
 CREATE INDEX rule_tallies_rule_id_is_merged_at_idx ON awa.rule_tallies USING btree (rule_id, is_merged, at);
 CREATE INDEX rules_by_term_hash ON awa.rules USING gin (term_hashes) WITH (fastupdate=off) WHERE (term_hashes IS NOT NULL);
-CREATE INDEX rules_by_term_name ON awa.rules USING btree (term_name) WHERE (ended_at IS NULL);
+CREATE INDEX rules_by_term_name ON awa.rules USING btree (term_name) WHERE (term_name IS NOT NULL);
 CREATE INDEX rules_created_at_id_idx ON awa.rules USING btree (created_at, id) WHERE (ended_at IS NULL);
 CREATE INDEX rules_created_at_id_idx1 ON awa.rules USING btree (created_at DESC, id DESC);
 CREATE INDEX rules_ended_at_idx ON awa.rules USING btree (ended_at) WHERE (ended_at IS NOT NULL);
 CREATE INDEX rules_except_holds ON awa.rules USING btree (created_at) WHERE (action <> 'hold'::text);
 CREATE INDEX rules_standing ON awa.rules USING btree (id) WHERE ((ended_at IS NULL) AND (guards_up_to IS NULL));
 CREATE INDEX rules_unclosed ON awa.rules USING btree (ended_at) WHERE ((ended_at IS NOT NULL) AND (closed_at IS NULL));
+CREATE INDEX rules_without_term ON awa.rules USING btree (id) WHERE ((term_name IS NULL) AND (ended_at IS NULL));
 CREATE INDEX runtimes_by_release ON awa.runtimes USING btree (release) WHERE (release IS NOT NULL);
 CREATE INDEX runtimes_ended ON awa.runtimes USING btree (ended_at) WHERE (ended_at IS NOT NULL);
 CREATE INDEX runtimes_unsettled ON awa.runtimes USING btree (id) WHERE ((state = 'alive'::text) OR (NOT settled));
@@ -3382,7 +3423,7 @@ CREATE TRIGGER mark_as_owner BEFORE UPDATE OF to_erase ON awa.rules FOR EACH STA
 CREATE TRIGGER note_approval AFTER UPDATE ON awa.batch_operations FOR EACH ROW WHEN (((new.approval ->> 'state'::text) IS DISTINCT FROM (old.approval ->> 'state'::text))) EXECUTE FUNCTION awa.note_approval();
 CREATE TRIGGER note_celery_cancelled AFTER INSERT ON awa.finished_jobs FOR EACH ROW WHEN (((new.state = 'cancelled'::text) AND (new.metadata ? 'celery'::text))) EXECUTE FUNCTION awa.note_celery_cancellation();
 CREATE TRIGGER note_celery_restored AFTER DELETE ON awa.finished_jobs FOR EACH ROW WHEN (((old.state = 'cancelled'::text) AND (old.metadata ? 'celery'::text))) EXECUTE FUNCTION awa.note_celery_cancellation();
-CREATE TRIGGER note_deleted AFTER DELETE ON awa.batch_operation_items REFERENCING OLD TABLE AS deleted FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.note_deleted_items();
+CREATE TRIGGER note_deleted AFTER DELETE ON awa.batch_operation_blocks REFERENCING OLD TABLE AS deleted FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.note_deleted_items();
 CREATE TRIGGER note_paces AFTER INSERT ON awa.activity REFERENCING NEW TABLE AS noted FOR EACH STATEMENT EXECUTE FUNCTION awa.note_paces();
 CREATE TRIGGER note_request AFTER INSERT ON awa.batch_operations FOR EACH ROW WHEN (((new.approval ->> 'state'::text) = 'requested'::text)) EXECUTE FUNCTION awa.note_approval();
 CREATE TRIGGER note_rule AFTER INSERT OR UPDATE OF spec, expires_at, ended_at ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.note_rule();
@@ -3433,8 +3474,8 @@ CREATE TRIGGER wake_leader AFTER INSERT ON awa.workflow_inbox FOR EACH ROW WHEN 
 CREATE TRIGGER wake_runner AFTER INSERT OR UPDATE OF state, priority ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.wake_runner();
 ALTER TABLE ONLY awa.announced_skips
     ADD CONSTRAINT announced_skips_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
-ALTER TABLE ONLY awa.batch_operation_items
-    ADD CONSTRAINT batch_operation_items_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
+ALTER TABLE ONLY awa.batch_operation_blocks
+    ADD CONSTRAINT batch_operation_blocks_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.batch_operation_totals
     ADD CONSTRAINT batch_operation_totals_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.confirmed_jobs

@@ -523,8 +523,8 @@ class Client:
 
         Returns:
             A dict with the `job_id`, the job's current `state`, and the `outcome`. The outcome is
-            "applied", or "recorded" if the handler is still running and will receive the response
-            when it begins to wait.
+            "applied", or "recorded" if the job receives the response later: when its running
+            handler begins to wait, or if its cancellation is undone.
 
         Raises:
             ValidationError: If an argument is invalid.
@@ -902,8 +902,8 @@ class Client:
 
         Returns:
             A dict with the `job_id`, the job's current `state`, and the `outcome`. The outcome is
-            "applied", or "recorded" if the handler is still running and will receive the response
-            when it begins to wait.
+            "applied", or "recorded" if the job receives the response later: when its running
+            handler begins to wait, or if its cancellation is undone.
 
         Raises:
             ValidationError: If an argument is invalid.
@@ -2122,8 +2122,8 @@ class Client:
 
         Returns:
             A dict with the `job_id`, the job's current `state`, and the `outcome`. The outcome is
-            "applied", or "recorded" if the handler is still running and will receive the response
-            when it begins to wait.
+            "applied", or "recorded" if the job receives the response later: when its running
+            handler begins to wait, or if its cancellation is undone.
 
         Raises:
             ValidationError: If an argument is invalid.
@@ -2245,8 +2245,8 @@ class Client:
 
         Returns:
             A dict with the `job_id`, the job's current `state`, and the `outcome`. The outcome is
-            "applied", or "recorded" if the handler is still running and will receive the response
-            when it begins to wait.
+            "applied", or "recorded" if the job receives the response later: when its running
+            handler begins to wait, or if its cancellation is undone.
 
         Raises:
             ValidationError: If an argument is invalid.
