@@ -258,12 +258,13 @@ async def test_operation_is_not_deleted_if_its_undo_commits_before_the_purge_loc
 
 
 async def test_operation_that_is_being_deleted_cannot_be_undone(stage: Stage) -> None:
-    """It has three items, and chunks have two. When the undo gets the lock, one item is left."""
+    """It has three blocks, and chunks have two items. When the undo gets the lock, one is left."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(retention, "CHUNK_ITEMS", 2)
         async with leading(stage) as leader:
             ada, purger = await stage.actors(2)
-            operation = await moved(leader, await ada.enqueue(3))
+            ids = [job for n in (1, 2, 3) for job in await ada.enqueue(1, priority=n)]
+            operation = await moved(leader, ids)
             with pytest.raises(Conflict, match="deleted"):
                 await behind_a_purge(stage, operation, purger, ada)
             assert await items_of(ada, operation) == 1
