@@ -184,8 +184,12 @@ DECLARE
         awa.end_of_items(p_operation, p_after, p_rows, p_state, p_reason), 9223372036854775807);
 BEGIN
     RETURN QUERY
-    SELECT * FROM awa.items_between(p_operation, p_after, last_id)
-     WHERE job_id > p_after AND (p_state IS NULL OR state = p_state)
+    -- Unlike with awa.items_between, the blocks with other results aren't unpacked.
+    SELECT operation_id, job_id, state, error, processed_at, reason, lane_id, lane_seq, slot,
+           before, attempt, found_seq, found_deferred_at, changed_id
+      FROM awa.block_items
+     WHERE operation_id = p_operation AND first_id BETWEEN awa.range_start(p_after) AND last_id
+       AND job_id > p_after AND (p_state IS NULL OR state = p_state)
        AND (p_reason IS NULL OR reason = p_reason)
      ORDER BY job_id
      LIMIT p_rows;
