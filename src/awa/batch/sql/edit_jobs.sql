@@ -315,3 +315,41 @@ BEGIN
                     THEN coalesce(i.before ->> 'concurrency_key', j.concurrency_key) END, o.most) e
          WHERE coalesce(j.job_id, 0) > 0));
 END $$;
+
+-- Returns the rows of the running jobs among those that the chunk of an edit couldn't lock.
+-- index: ready_entries (job_id); the indexes of awa.explain_not_waiting
+-- bound: the given rows
+-- params: these jobs; the jobs that the chunk has skipped already
+CREATE OR REPLACE FUNCTION awa.running_rows(p_ids bigint[], p_skipped bigint[])
+RETURNS TABLE (job_id bigint, kind text, args json, concurrency_key text,
+               concurrency_limit smallint)
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
+BEGIN
+    IF cardinality(p_ids) = 0 THEN RETURN; END IF;
+    RETURN QUERY
+    SELECT entry.job_id, entry.kind, entry.args, entry.concurrency_key, entry.concurrency_limit
+      FROM awa.explain_not_waiting(ARRAY(SELECT unnest(p_ids) EXCEPT SELECT unnest(p_skipped))) job
+     CROSS JOIN LATERAL (SELECT stored.* FROM awa.ready_entries stored
+                          WHERE stored.job_id = job.job_id
+                          ORDER BY stored.lane_seq + 0 DESC LIMIT 1) entry
+     WHERE job.reason = 'claimed';
+END $$;
+
+-- Returns the result of an edit for a running job, or none while the edit waits for the attempt.
+-- index: batch_operations primary key
+-- params: the edit; the job, and whether it has the new values already
+-- Without a result, the job's item stays pending, so a later pass changes the job if its attempt
+-- has failed. The pauses after the first ten passes add up to 31 s: see run/chunk.py.
+CREATE OR REPLACE FUNCTION awa.skip_running(p_operation uuid, p_id bigint, p_is_unchanged boolean)
+RETURNS SETOF awa.change_result
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    waits_max_passes constant int := 10;
+BEGIN
+    IF p_is_unchanged THEN
+        RETURN QUERY SELECT * FROM awa.not_moved(p_id, 'noop');
+    ELSIF (SELECT (own.cursor ->> 'pass')::int FROM awa.batch_operations own
+            WHERE own.id = p_operation) > waits_max_passes THEN
+        RETURN QUERY SELECT * FROM awa.not_moved(p_id, 'claimed');
+    END IF;
+END $$;
