@@ -26,9 +26,10 @@ END_LEASE = """
 """
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("remedy", ["operation", pytest.param("rule", marks=pytest.mark.long)])
+@pytest.mark.parametrize("remedy", ["operation", "rule"])
 async def test_only_the_other_jobs_start_when_processes_die_during_a_flood(
     database_url, conn, tmp_path, remedy
 ):

@@ -45,9 +45,10 @@ RESCUED = "SELECT ARRAY(SELECT id FROM awa.jobs WHERE state = 'retryable')"
 LEFT = "SELECT count(*) FROM awa.jobs WHERE state NOT IN ('completed', 'cancelled')"
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("rounds", [8, pytest.param(40, marks=pytest.mark.long)])
+@pytest.mark.parametrize("rounds", [8, 40])
 async def test_every_job_is_accounted_for_when_processes_die_under_rules(
     database_url, conn, tmp_path, monkeypatch, rounds
 ):
