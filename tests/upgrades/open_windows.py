@@ -21,6 +21,14 @@ def define(client, ran):
     return index, reindex
 
 
+async def operate(client):
+    await client.submit_batch_operation("cancel", {}, "kind:reindex arg:way=undone")
+    waiting = "kind:index state:scheduled arg:way=rescheduled is:sequential is:expiring"
+    await client.submit_batch_operation("reschedule", {"shift_seconds": 300}, waiting)
+    await drain(client, "default")
+    assert len(await client.list_jobs("kind:index state:cancelled")) == 8
+
+
 async def start():
     async with awa.AsyncClient() as client:
         if "migrate" in sys.argv:
@@ -29,11 +37,9 @@ async def start():
         jobs = {way: await reindex.enqueue(way) for way in WAYS}
         await drain(client, "default")
         await client.cancel(jobs["cancelled"])
-        await client.submit_batch_operation("cancel", {}, {"ids": [jobs["undone"].id]})
-        waiting = "kind:index state:scheduled arg:way=rescheduled is:sequential is:expiring"
-        await client.submit_batch_operation("reschedule", {"shift_seconds": 300}, waiting)
         await drain(client, "default")
-        assert len(await client.list_jobs("kind:index state:cancelled")) == 8
+        if "migrate" in sys.argv:  # on a newer schema, operations wait for a newer leader
+            await operate(client)
 
 
 if __name__ == "__main__":

@@ -43,4 +43,4 @@ def test_upgrade_repairs_what_an_administrator_left_with_1_1(team):
     newer(team.url).migrate()
     assert team.owners() == {team.owner}
     team.run("DROP ROLE {first}; CREATE ROLE {first}")  # nothing depends on the old login
-    Version(check_out(OLDER_COMMIT), team.url_as(team.guest)).run(str(PROGRAM), "use")
+    Version(check_out(OLDER_COMMIT), team.url_as(team.guest)).run(str(PROGRAM), "use-jobs")

@@ -37,6 +37,8 @@ async def test_windows_of_release_2_0_continue(empty_database_url, schema):
         older.run(open_windows.__file__, *["migrate"] if schema == "old" else [])
         await client.migrate()
         index, _ = open_windows.define(client, ran)
+        if schema == "new":
+            await open_windows.operate(client)
         soon = datetime.now(UTC) + timedelta(hours=1)
         assert max(job.run_at for job in await client.list_jobs(kind="index")) < soon
         async with client.connection() as conn:
