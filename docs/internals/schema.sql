@@ -730,6 +730,7 @@ CREATE TABLE awa.runtimes (
     silent_since timestamp with time zone,
     releases_permits boolean,
     retention jsonb,
+    schema_version integer,
     CONSTRAINT runtimes_state_check CHECK ((state = ANY (ARRAY['alive'::text, 'stopped'::text, 'dead'::text])))
 )
 WITH (fillfactor='70');

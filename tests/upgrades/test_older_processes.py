@@ -3,6 +3,7 @@
 import pytest
 
 from awa.batch.submit.submit import submit
+from awa.monitoring.diagnosing.diagnosis import examine
 from tests.batch.kit import add_jobs, check_sums, jobs_by, new_runner, run_to_end, value
 from tests.fixtures.waiting import eventually
 from tests.upgrades.releases import PROGRAM, RELEASES, Version, check_out
@@ -42,6 +43,9 @@ async def test_operation_waits_for_a_newer_leader_while_jobs_run(database_url, c
     with Version(check_out(RELEASE_2_0), database_url).working():
         await eventually(has_refused)
         await eventually(have_run)
+        assert "older_leader" in {finding.code for finding in await examine(conn)}
     assert await value(conn, "SELECT state FROM awa.batch_operations") == "pending"
-    await run_to_end(await new_runner(conn, pool))
+    runner = await new_runner(conn, pool)
+    assert "older_leader" not in {finding.code for finding in await examine(conn)}
+    await run_to_end(runner)
     assert (await check_sums(conn, operation_id))["processed"] == 2

@@ -184,3 +184,18 @@ WITH unmetered AS MATERIALIZED (
     ON CONFLICT DO NOTHING RETURNING operation_id AS id, is_end
 )
 SELECT u.op_kind, u.state, u.is_end FROM unmetered u JOIN metered USING (id, is_end)
+
+
+-- name: under_older_leader
+-- Returns the first operation that waits because the leader is too old to run it: see
+-- awa.for_chunks.
+-- index: the partial index of active operations
+-- bound: one row
+SELECT o.id, leader.host, leader.pid
+  FROM awa.leases lease
+  JOIN awa.runtimes leader ON leader.id = lease.holder
+ CROSS JOIN LATERAL (SELECT b.id FROM awa.batch_operations b
+                      WHERE b.state IN ('pending', 'scanning', 'running', 'cancelling')
+                      ORDER BY b.priority, b.submitted_at, b.id LIMIT 1) o
+ WHERE lease.name = 'maintenance' AND lease.expires_at > clock_timestamp()
+   AND leader.schema_version IS NULL

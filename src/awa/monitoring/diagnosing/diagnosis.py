@@ -122,6 +122,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
         "receivers": Query("notifying/failing_receivers", {}, list),
         "gates": Query("request/at_gates", {}, list),
         "stalled_holds": Query("records/stalled_holds", {"idle_s": HOLD_IDLE_MAX_S}, list),
+        "older_leader": Query("run/under_older_leader", {}, first),
         "throttled": Query("run/throttled", {}, list),
         "follow_ups": Query(
             "monitoring/pending_follow_ups",

@@ -22,6 +22,7 @@ def about_operations(facts: Mapping[str, Any]) -> Iterator[Finding]:
     yield from _webhook(facts["notice"])
     yield from _gates(facts["gates"])
     yield from _stalled_holds(facts["stalled_holds"])
+    yield from _older_leader(facts["older_leader"])
     yield from _throttled(facts["throttled"])
 
 
@@ -169,6 +170,20 @@ def _stalled_holds(operations: list[Row]) -> Iterator[Finding]:
             f"awa bulk show {row['id']}",
             page="operations",
             subject=str(row["id"]),
+        )
+
+
+def _older_leader(waiting: Row | None) -> Iterator[Finding]:
+    if waiting is not None:
+        yield Finding(
+            "older_leader",
+            Severity.WARNING,
+            "Bulk operations wait for a newer maintenance leader",
+            f"The leader, process {waiting['pid']} on {waiting['host']}, runs an earlier release, "
+            "which can't change items in this schema. Jobs that an operation holds wait too.",
+            "Finish the upgrade. The operations then continue by themselves.",
+            f"awa bulk show {waiting['id']}",
+            page="runtimes",
         )
 
 

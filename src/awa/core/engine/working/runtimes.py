@@ -13,6 +13,7 @@ from psycopg.types.json import Jsonb
 
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_page
 from awa.core.db import run
+from awa.core.db.migrate import SCHEMA_VERSION
 from awa.core.db.reading import Query, bounded, first, only, run_query
 from awa.core.db.run import Connection, Row
 from awa.core.engine.working.documents import documents
@@ -160,6 +161,7 @@ async def register(
             "isolates": isolates,
             "release": release,
             "releases_turns": releases_turns,
+            "schema_version": SCHEMA_VERSION,
             "max_workers": max_workers,
         },
     )
