@@ -3,6 +3,7 @@
 import pytest
 from psycopg.types.json import Jsonb
 
+from awa.batch.preview.preview import preview
 from awa.batch.submit.submit import submit
 from awa.core.engine import confirm
 from awa.core.errors import ValidationError
@@ -35,6 +36,18 @@ async def test_edit_of_an_ordered_job_is_refused(conn, world, events, kind, by_i
         await submit(conn, kind, {"ids": events[1:2]} if by_id else EDIT[1], EDITS[kind])
     assert [problem.field for problem in refusal.value.fields] == ["hold_jobs"]
     assert await world.claim_ids() == events
+
+
+async def test_preview_announces_the_refusal_only_if_it_will_come(conn, world, events):
+    async def is_announced(**options):
+        seen = await preview(conn, *EDIT, **options)
+        return any("awa queue pause default" in warning for warning in seen["warnings"])
+
+    assert await is_announced()
+    assert not await is_announced(hold_jobs=False)
+    assert not await is_announced(max_jobs=1)
+    await world.pause()
+    assert not await is_announced()
 
 
 @pytest.mark.parametrize("term", [{}, {"state": "available"}])

@@ -14,14 +14,23 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.query.filter import is_by_id
+from awa.core.warning_codes import Code, Coded
 
 SEARCH_MAX_MS: Final = 60_000
 
 
 async def check(conn: Connection, operation: ParsedOperation, jobs: Candidates) -> None:
     """Raise `ValidationError` if the default hold of an edit would let jobs overtake its own."""
+    if job := await first_overtakable(conn, operation, jobs):
+        raise _refusal(job)
+
+
+async def first_overtakable(
+    conn: Connection, operation: ParsedOperation, jobs: Candidates
+) -> Row | None:
+    """Return a job that others of its ordering key could overtake during an edit's default hold."""
     if not (operation.spec.holds_by_default and Effect.EDITS in operation.spec.effect):
-        return
+        return None
     async with (
         conn.transaction(force_rollback=True),  # which restores the caller's time limit
         jobs.reading(conn, SEARCH_MAX_MS, "nothing was changed"),
@@ -31,15 +40,31 @@ async def check(conn: Connection, operation: ParsedOperation, jobs: Candidates) 
         by_id = is_by_id(operation.filter)
         for held in filter(None, [jobs, prefetched.candidates(operation, jobs)]):
             if rows := await held.read(conn, "request/first_ordered_job", is_by_id=by_id):
-                raise _refusal(rows[0])
+                return rows[0]
+    return None
+
+
+def warning(job: Row) -> Coded:
+    """Return the announcement of the refusal, for a preview."""
+    return Coded(
+        Code.FINDING,
+        f"Job {job['id']} has an ordering key, and later jobs of that key could overtake it while "
+        "the edit holds it. So the edit is refused, unless you turn its hold off or ask for it, or "
+        "pause the queue until it has ended:",
+        command=_pause(job),
+    )
+
+
+def _pause(job: Row) -> Command:
+    return Command.of("queue", "pause").plus_name(job["queue"])
 
 
 def _refusal(job: Row) -> ValidationError:
-    to_pause = Command.of("queue", "pause").plus_name(job["queue"])
     return invalid_field(
         "hold_jobs",
         f"job {job['id']} has an ordering key, and later jobs of that key could overtake it while "
         "the edit holds it",
-        hint=f"pause its queue until the edit has ended: {to_pause}; or set hold_jobs to false, "
-        "which lets jobs start unchanged, or to true, which gives up their order",
+        hint=f"pause its queue until the edit has ended: {_pause(job)}; or turn the hold off "
+        "(--no-hold-jobs, hold_jobs=False), which lets jobs start unchanged; or ask for it "
+        "(--hold-jobs, hold_jobs=True), which gives up their order",
     )

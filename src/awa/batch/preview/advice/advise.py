@@ -16,6 +16,7 @@ from awa.batch.preview.advice import (
 from awa.batch.preview.advice.part import Advice
 from awa.batch.preview.counting.searching import Selection
 from awa.batch.preview.counting.tally import Tally
+from awa.batch.request import ordering_keys
 from awa.batch.request.candidates import Candidates, unless_skipped
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.db.run import Connection
@@ -68,6 +69,10 @@ async def advise_on_search(
     findings = of_causes + [text for text in advice.findings if text not in of_causes]
     if selection.among is None:  # the search of a continuation can't be widened
         findings += await _near_misses(conn, spec, selection.filter, max_ms, is_rule=is_rule)
+    options = selection.operation.options
+    if not is_rule and options.get("hold_jobs") is None and options.get("max_jobs") is None:
+        ordered = await ordering_keys.first_overtakable(conn, selection.operation, selection.jobs)
+        findings += [ordering_keys.warning(ordered)] if ordered else []
     findings += await relatives.warnings(conn, spec.relatives, partial(read, "advice/relatives"))
     of_kind = coded(Code.LIST, selection.warnings) + coded(Code.EFFECT_OF_KIND, spec.warnings())
     return replace(advice, findings=findings, of_kind=of_kind)
