@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 import pytest
 
 import awa
+from awa.batch.preview.preview import preview
 from awa.batch.submit.undo import preview_undo, undo
 from awa.testing import drain
 from tests.batch.kit import LATER, check_sums, operate, run_to_end, undone, value
@@ -39,6 +40,15 @@ async def test_undo_applies_the_response(conn, runner, world, action, state):
 
     await undone(conn, runner, restored)  # cancels again, but no job that has ended or resumed
     assert await world.state(job) == ("cancelled" if action in ("retry", "heartbeat") else state)
+
+
+async def test_retry_warns_only_of_the_responses_that_it_would_lose(conn, runner, world):
+    (_, answered), _ = await world.waiting(), await world.waiting()
+    done = await operate(conn, runner, "cancel", {}, ALL)
+    await world.respond(answered, "complete")
+    retry = await preview(conn, "retry", ALL | {"state": "cancelled"}, {})
+    for seen, warned in (retry, [1]), (await preview_undo(conn, done["id"]), []):
+        assert [one["jobs"] for one in seen["consequences"] if one["tie"] == "callback"] == warned
 
 
 async def test_only_the_first_response_is_kept_even_beyond_the_timeout(conn, runner, world):

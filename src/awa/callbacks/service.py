@@ -326,7 +326,7 @@ _RESOLUTION_WORDS: Final = {
     "retry": "a retry was requested",
     "resume": "its job was resumed",
     "time_out": "it timed out",
-    "abandoned": "it timed out, and no job was waiting for it",
+    "abandoned": "no job waited for it, so it was closed",
 }
 
 

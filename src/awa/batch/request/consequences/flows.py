@@ -145,8 +145,19 @@ def _not_cut(reason: str, text: str, noun: str = "workflow") -> Case:
 
 _CALLBACK_ENDS: Final = Case(
     "For {jobs}, an outside system has been asked to do work and to call back. That work isn't "
-    "stopped, and its response has no effect unless the job is restored.",
+    "stopped, and its response has no effect unless the cancellation is undone.",
     WAITING,
+)
+_HAS_KEPT_RESPONSE: Final = (
+    "j.state = 'cancelled' AND EXISTS (SELECT FROM awa.callbacks c WHERE c.job_id = j.id"
+    " AND c.attempt = j.attempt AND c.resolution <> 'abandoned' AND c.applied_at IS NULL OFFSET 0)"
+)
+_ASKS_AGAIN: Final = Case(
+    "An outside system has responded to the callback of {jobs} since the cancellation. A new "
+    "attempt doesn't get that response, and asks again. An undo of the cancellation applies it.",
+    _HAS_KEPT_RESPONSE,
+    hint=_HAS_KEPT_RESPONSE,
+    has_search=False,
 )
 _COMPENSATION_ENDS: Final = Case(
     "This includes {jobs} of awa.on_cancel, such as refunds. What the cancelled workflows have "
@@ -361,7 +372,8 @@ FLOWS: Final[dict[str, Row]] = {
                 "those that continue after a callback", "$tie AND j.state <> 'waiting_external'"
             ),
         ),
-        RERUNS | RESTORES | EDITS | MOVES | TIMES: CARRIES,
+        RERUNS: (_ASKS_AGAIN,),
+        RESTORES | EDITS | MOVES | TIMES: CARRIES,
     },
     "compensation": {
         STOPS: (
