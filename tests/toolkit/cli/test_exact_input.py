@@ -89,6 +89,13 @@ def test_an_exclusion_that_excludes_nothing_gets_a_remark(awa: Awa) -> None:
         assert gold.startswith("-tag:gold")
 
 
+def test_a_numbered_tag_is_not_taken_for_a_typo_of_its_neighbour(awa: Awa) -> None:
+    awa("enqueue", "--kind", "a", "--tag", "tenant:42")
+    seen = awa("bulk", "cancel", "kind:a -tag:tenant:41", "--preview", "--json").document
+    (remark,) = (text for text in seen["warnings"] if "excludes nothing" in text)
+    assert "tenant:42" not in remark
+
+
 def test_an_exclusion_is_not_taken_for_an_option(awa: Awa) -> None:
     seen = awa("bulk", "cancel", "kind:a", "-tag:vip", "--preview", "--json").document
     assert seen["filter"] == {"kind": "a", "tags_none": ["vip"]}

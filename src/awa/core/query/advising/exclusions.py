@@ -3,6 +3,7 @@
 Other misspelt names select too few jobs. A misspelt exclusion selects too many.
 """
 
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
@@ -100,7 +101,7 @@ def remarks(parts: Sequence[IneffectiveExclusions]) -> list[str]:
     """Return a sentence for each exclusion that has no effect in any database."""
     tags = sorted(set.intersection(*(set(part.tags) for part in parts))) if parts else []
     used_tags = [tag for part in parts for tag in part.known]
-    terms = {word("-tag", tag): nearest(tag, used_tags) for tag in tags[:SHOWN_MAX_COUNT]}
+    terms = {word("-tag", tag): _meant(tag, used_tags) for tag in tags[:SHOWN_MAX_COUNT]}
     for term in parts[0].terms if parts else ():
         if all(term in part.terms for part in parts):
             terms[shortened(term, SHOWN_MAX_CHARS)] = None
@@ -113,3 +114,9 @@ def remarks(parts: Sequence[IneffectiveExclusions]) -> list[str]:
     ]
     more = len(tags) - SHOWN_MAX_COUNT
     return sentences + ([f"Other excluded tags that no job has: {more:,}."] if more > 0 else [])
+
+
+def _meant(tag: str, used_tags: Sequence[str]) -> str | None:
+    """Return a similar tag with the same digits, because tenant:41 isn't a typo of tenant:42."""
+    digits = re.findall(r"\d", tag)
+    return nearest(tag, (used for used in used_tags if re.findall(r"\d", used) == digits))
