@@ -46,7 +46,7 @@ async def edit_job_args(
         if edited["outcome"] in ("moved", "noop"):
             warn(preview["warnings"])
             return job
-        if edited["outcome"] != "locked" or job.state not in spec.states:
+        if edited["outcome"] != "locked" or job.state not in spec.eligible:
             raise _refusal(job, edited)
         await wait_for_lock(conn, job_id, began_s)
 
