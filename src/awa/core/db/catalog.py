@@ -62,6 +62,7 @@ _ROUTINE = re.compile(
 _CREATED = re.compile(
     r"\bCREATE (?:[A-Z]+ )*?(?:TABLE|VIEW|SEQUENCE|TYPE|DOMAIN) [A-Z ]*awa\.(\w+)"
 )
+_RENAMED = re.compile(r"\bALTER TABLE awa\.\w+ RENAME TO (\w+)")
 # Arrays that the driver writes faster in the binary format.
 _BINARY: Final = {"smallint[]", "int[]", "bigint[]", "text[]", "timestamptz[]"}
 
@@ -131,7 +132,7 @@ def _created_by(source: str) -> tuple[str, ...]:
         f"{name}({', '.join(words[0] for words in _parameters(declared, without='OUT'))})"
         for _, name, declared in _ROUTINE.findall(source)
     )
-    return (*_CREATED.findall(source), *routines)
+    return (*_CREATED.findall(source), *_RENAMED.findall(source), *routines)
 
 
 def checksum(source: str) -> str:
