@@ -228,9 +228,12 @@ class Submission:
             return
         limits = self.request.options.get("plan_limits") or PlanLimits()
         tolerance = limits.tolerance(planned.count.jobs)
-        if announced := planned.count.prefetched:  # those that are back aren't drift
-            tolerance += await prefetched.handed_back(conn, announced, counts[0]["claimed"])
-        drift = drift_between(planned.count, count, tolerance)
+        returned = 0
+        if announced := planned.count.prefetched:
+            returned = await prefetched.handed_back(conn, announced, counts[0]["claimed"])
+        # Neither the announced jobs nor those that have run are drift. A job can be both, so the
+        # two allowances don't add up.
+        drift = drift_between(planned.count, count, tolerance + returned)
         if drift and drift_between(planned.count, _not_run(counts, count), tolerance):
             raise PlanDrifted.of(drift)
 
