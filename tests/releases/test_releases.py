@@ -239,7 +239,9 @@ async def test_operations_change_only_the_jobs_of_the_release(
         await worker.promote()
         await worker.enqueue(1, release)
     given = {"release": "1.5"}
-    assert (await client.preview_batch_operation(kind, spec, filter=given))["total_matched"] == jobs
+    seen = await client.preview_batch_operation(kind, spec, filter=given)
+    awaited = 1 if kind == "edit_args" else 0  # the running job, whose attempt doesn't fail
+    assert seen["total_matched"] == jobs + awaited
     assert (await operate(conn, await new_runner(conn, pool), kind, spec, given))[
         "processed"
     ] == jobs
