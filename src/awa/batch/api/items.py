@@ -215,7 +215,9 @@ async def report(
 _UNMATCHED = "order_id,reason\r\n17,no_job\r\n"
 
 
-class Unmatched(fields_of(rows.Unmatched, without=["similar"])):  # type: ignore[misc]
+class Unmatched(
+    fields_of(rows.Unmatched, without=["similar"], optional=["other_list"])  # type: ignore[misc]
+):
     """The values or ids of a list that select no job."""
 
     model_config = shown(
