@@ -5,9 +5,9 @@ from awa.monitoring.findings import Finding, Severity
 
 # A worker that serves the queue email, and a leader that keeps the statistics up to date.
 HEALTHY = """
-    INSERT INTO awa.runtimes (id, host, pid, version, roles, queues, heartbeat_at)
+    INSERT INTO awa.runtimes (id, host, pid, version, roles, queues, heartbeat_at, schema_version)
     VALUES ('00000000-0000-0000-0000-000000000001', 'worker-1', 1, '', '{maintenance,worker}',
-            '{"email": 10}', now() + interval '1 hour');
+            '{"email": 10}', now() + interval '1 hour', 64);
     INSERT INTO awa.leases (name, holder, acquired_at, expires_at)
     VALUES ('maintenance', '00000000-0000-0000-0000-000000000001', now() - interval '1 hour',
             now() + interval '1 hour');

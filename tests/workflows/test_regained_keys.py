@@ -26,8 +26,20 @@ async def shop(database_url, conn):
         yield shop
 
 
-@pytest.mark.parametrize("shape", SHAPES)
-@pytest.mark.parametrize("way", WAYS)
+async def test_retry_skips_a_sequential_workflow_that_another_has_overtaken(shop):
+    document = Document(shop, "sequential")
+    first, retry = await document.end_first("retry")
+    second = await shop.started(document.index, 2)
+    await retry()
+    await shop.client.signal(second, "go")
+    assert (await document.versions(), await shop.state(first)) == ([2], "failed")
+
+
+@pytest.mark.parametrize(
+    ("way", "shape"),
+    # A retry skips the sequential workflow itself, as in the test above.
+    [(way, shape) for way in WAYS for shape in SHAPES if shape != "sequential" or way in WAYS[2:]],
+)
 async def test_revived_child_waits_while_another_workflow_has_the_key(shop, shape, way):
     document = Document(shop, shape)
     first, bring_back = await document.end_first(way)
