@@ -21,7 +21,7 @@ class Document:
         async def part(version: int) -> None:
             await write.run(version)
 
-        sequential = "continue" if shape == "sequential" else False
+        sequential = "continue" if shape.endswith("sequential") else False
 
         @self.client.workflow(kind="index", concurrency_key="document", sequential=sequential)
         async def index(version: int) -> None:
@@ -30,7 +30,7 @@ class Document:
             if shape == "window":
                 await awa.gather((write.run(version) for _ in range(2)), limit=1)
             else:
-                await (part if shape == "nested" else write).run(version)
+                await (part if shape.startswith("nested") else write).run(version)
 
         self.index = index
 

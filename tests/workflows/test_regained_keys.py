@@ -26,19 +26,28 @@ async def shop(database_url, conn):
         yield shop
 
 
-async def test_retry_skips_a_sequential_workflow_that_another_has_overtaken(shop):
-    document = Document(shop, "sequential")
-    first, retry = await document.end_first("retry")
+@pytest.mark.parametrize("shape", ["sequential", "nested sequential"])
+@pytest.mark.parametrize("way", WAYS[:3])
+async def test_retry_skips_an_overtaken_sequential_workflow_and_its_descendants(shop, shape, way):
+    document = Document(shop, shape)
+    first, retry = await document.end_first(way)
     second = await shop.started(document.index, 2)
-    await retry()
+
+    operation = await retry()
+
+    assert operation["totals"] == {"skipped": {"overtaken": operation["total_matched"]}}
     await shop.client.signal(second, "go")
     assert (await document.versions(), await shop.state(first)) == ([2], "failed")
+
+    await shop.operate("retry", {"ties": ["overtaken"]})
+
+    assert (await document.versions(), await shop.state(first)) == ([2, 1], "completed")
 
 
 @pytest.mark.parametrize(
     ("way", "shape"),
-    # A retry skips the sequential workflow itself, as in the test above.
-    [(way, shape) for way in WAYS for shape in SHAPES if shape != "sequential" or way in WAYS[2:]],
+    # A retry skips the family of a sequential workflow, as in the test above.
+    [(way, shape) for way in WAYS for shape in SHAPES if shape != "sequential" or way in WAYS[3:]],
 )
 async def test_revived_child_waits_while_another_workflow_has_the_key(shop, shape, way):
     document = Document(shop, shape)

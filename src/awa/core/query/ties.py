@@ -77,8 +77,9 @@ _MAY_HAVE_KEY: Final = (
     " ELSE (SELECT awa.jobs_with_unique_key('available')) END"
 )
 _IS_BY_ID: Final = ("ids", "ids_in")
-_ALL_OVERTAKEN: Final = "awa.overtaken_jobs(NULL)"
-_IS_OVERTAKEN: Final = f"j.id <@ (SELECT {_ALL_OVERTAKEN})"
+ALL_JOBS: Final = "p_ids => NULL"
+"""The argument of a function that examines jobs. A chunk replaces it with its own jobs."""
+_IS_OVERTAKEN: Final = f"j.id <@ (SELECT awa.overtaken_jobs({ALL_JOBS}))"
 FAILED_WITH_LIMIT_ONE: Final = (
     "j.state = 'failed'"
     " AND (SELECT f.concurrency_limit FROM awa.finished_jobs f WHERE f.job_id = j.id) = 1"
@@ -223,4 +224,4 @@ TIES: Final[dict[str, Tie]] = {
 
 def for_chunk(condition: str) -> str:
     """Return a condition with ties that examines only the jobs of an operation's chunk."""
-    return condition.replace(_ALL_OVERTAKEN, "awa.overtaken_jobs((SELECT items FROM chunk))")
+    return condition.replace(ALL_JOBS, "p_ids => (SELECT items FROM chunk)")

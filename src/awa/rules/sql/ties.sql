@@ -319,7 +319,7 @@ BEGIN
                WHEN 'overtaken' THEN CASE WHEN j.state = 'failed'
                    AND (SELECT f.concurrency_limit FROM awa.finished_jobs f
                    WHERE f.job_id = j.id) = 1
-                   THEN j.id <@ (SELECT awa.overtaken_jobs(NULL)) ELSE false END
+                   THEN j.id <@ (SELECT awa.overtaken_jobs(p_ids => NULL)) ELSE false END
                WHEN 'ordered' THEN (awa.stored_keys(j.id)).route_shard IS NOT NULL
                -- end generated
                END);

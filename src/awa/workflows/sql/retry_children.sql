@@ -194,6 +194,37 @@ BEGIN
                           AND handled.key = step.key || '!');
 END $$;
 
+-- Returns the failed and cancelled descendants of the sequential workflows that are overtaken. They
+-- do the work of their workflow, so a retry skips them with it.
+-- index: finished_jobs_failed_children; primary keys of workflow_steps and finished_jobs
+-- bound: the failed workflows above the jobs; if one is sequential, as awa.overtaken_jobs
+-- params: the jobs to examine (null: all)
+CREATE OR REPLACE FUNCTION awa.overtaken_descendants(p_ids bigint[]) RETURNS int8multirange
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_custom_plan AS $$
+BEGIN
+    RETURN (
+        WITH RECURSIVE ancestors(descendants, job_id, parent_step, is_sequential) AS (
+            SELECT range_agg(int8range(child.job_id, child.job_id + 1)), NULL::bigint,
+                   child.parent_step, false
+              FROM awa.finished_jobs child
+             WHERE child.parent_step IS NOT NULL AND child.state <> 'completed'
+               AND (p_ids IS NULL OR child.job_id = ANY (p_ids))
+             GROUP BY child.parent_step
+            UNION ALL
+            SELECT below.descendants, workflow.*
+              FROM ancestors below CROSS JOIN LATERAL (
+                   SELECT workflow.job_id, workflow.parent_step,
+                          workflow.metadata ? '_awa_sequential'
+                     FROM awa.workflow_steps step
+                     JOIN awa.finished_jobs workflow ON workflow.job_id = step.workflow_id
+                    WHERE step.id = below.parent_step AND workflow.state = 'failed'
+                   OFFSET 0) workflow
+        )
+        SELECT coalesce(range_agg(descendants), '{}') FROM ancestors
+         WHERE is_sequential AND job_id <@ (SELECT awa.overtaken_jobs(
+                   ARRAY(SELECT DISTINCT job_id FROM ancestors WHERE is_sequential))));
+END $$;
+
 -- Returns the dead letters that a retry of these workflows leaves failed: among their children, and
 -- below the children that have failed.
 -- index: the indexes of awa.open_steps; finished_jobs_failed_children; dlq_entries primary key

@@ -5,7 +5,7 @@ from typing import Final
 
 from awa.batch.kinds.effects import DELETES, EDITS, MERGES, MOVES, RERUNS, RESTORES, STOPS, TIMES
 from awa.batch.request.consequences.cases import CARRIES, ENDED, Case, Row
-from awa.core.query.ties import FAILED_WITH_LIMIT_ONE, TIES
+from awa.core.query.ties import ALL_JOBS, FAILED_WITH_LIMIT_ONE, TIES
 
 _HINT: Final = TIES["sequential"].sql
 # Most jobs of a long line are deferred, and the subquery is faster than the function.
@@ -53,6 +53,9 @@ _OUT_OF_ORDER: Final = Case(
     hint=_HINT,
 )
 _OVERTAKEN: Final = TIES["overtaken"]
+_HAS_OVERTAKEN_WORKFLOW: Final = (
+    f"({TIES['child'].sql} AND j.id <@ (SELECT awa.overtaken_descendants({ALL_JOBS})))"
+)
 _BEFORE_HORIZON: Final = (
     "CASE WHEN j.state = 'failed'"
     " THEN least((j.errors -> 0 ->> 'at')::timestamptz, j.finalized_at)"
@@ -123,6 +126,16 @@ OVERTAKEN: Final[Row] = {
             noun="sequential job",
             hint=f"({_HINT} AND {_OVERTAKEN.hint})",
             if_named=False,
+        ),
+        Case(
+            "This skips {jobs} of sequential workflows that a later one has overtaken.",
+            _HAS_OVERTAKEN_WORKFLOW,
+            skips="overtaken",
+            noun="descendant",
+            hint=_HAS_OVERTAKEN_WORKFLOW,
+            has_search=False,
+            if_named=False,
+            without_field="from_step",
         ),
         Case(
             "This includes {jobs} that a later job of the same kind and concurrency key has "
