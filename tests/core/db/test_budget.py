@@ -10,7 +10,7 @@ import awa
 from awa.core.db.budget import Layout
 from awa.core.db.own_pool import OwnPool
 from awa.core.db.pool import connection, make_pool, pool_like
-from awa.core.db.worker_pool import WorkerPool
+from awa.core.db.worker_pool import EXPECTS_WORK_S, NEEDED_FOR_S, WorkerPool
 from tests.fixtures.limits import limited_role
 from tests.fixtures.pools import open_pool
 from tests.fixtures.waiting import eventually
@@ -94,3 +94,46 @@ async def test_refused_pool_keeps_its_only_connection(database_url, caplog, atte
             received = await waiting
             await pool.putconn(received)
             assert received is only
+
+
+class Clock:
+    """The time of a worker's pool, which the test sets. Pools shrink quickly."""
+
+    def __init__(self, monkeypatch):
+        self.now_s = 0.0
+        monkeypatch.setattr("awa.core.db.own_pool.UNUSED_MAX_S", 0.01)
+        monkeypatch.setattr("awa.core.db.worker_pool.monotonic", lambda: self.now_s)
+
+    async def borrow(self, pool, count):
+        pool.expect_work()
+        async with AsyncExitStack() as peak:
+            return [await peak.enter_async_context(connection(pool)) for _ in range(count)]
+
+    async def outlast(self, database_url):
+        """Wait until a pool that keeps nothing has closed more connections than the worker has."""
+        async with open_pool(database_url, private=True) as other:
+            used = await self.borrow(other, 6)
+            await eventually(lambda: sum(conn.closed for conn in used) == 5)
+
+
+async def test_working_pool_keeps_the_connections_that_it_has_needed(database_url, monkeypatch):
+    clock = Clock(monkeypatch)
+    async with worker_pool(database_url) as pool:
+        used = await clock.borrow(pool, 3)
+        await clock.outlast(database_url)
+        assert not any(conn.closed for conn in used)
+
+        clock.now_s += NEEDED_FOR_S + 1
+        await clock.borrow(pool, 2)
+        await eventually(lambda: any(conn.closed for conn in used))
+        await clock.outlast(database_url)
+        assert sum(conn.closed for conn in used) == 1
+
+
+async def test_pool_of_an_idle_worker_keeps_one_connection(database_url, monkeypatch):
+    clock = Clock(monkeypatch)
+    async with worker_pool(database_url) as pool:
+        used = await clock.borrow(pool, 3)
+        await clock.outlast(database_url)
+        clock.now_s += EXPECTS_WORK_S + 1
+        await eventually(lambda: sum(conn.closed for conn in used) == 2)

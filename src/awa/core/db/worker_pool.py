@@ -3,14 +3,20 @@
 import asyncio
 import math
 from time import monotonic
-from typing import Final
+from typing import Any, Final
 
-from awa.core.db.own_pool import OwnPool
+from psycopg_pool import AsyncConnectionPool
+
+from awa.core.db.own_pool import Chore, OwnPool
 from awa.core.db.run import Connection
+from awa.core.db.source import Source
 
 # Unless it expects work, the pool only grows for a caller that has waited this long.
 GROW_AFTER_S: Final = 0.5
 EXPECTS_WORK_S: Final = 10.0
+# While it expects work, the pool keeps as many connections as were in use at once in this time.
+# A new session has no plans, so its first claim takes ten times as long.
+NEEDED_FOR_S: Final = 60.0
 # After a refusal, the pool doesn't grow for this long.
 REFUSED_PAUSE_S: Final = 30.0
 
@@ -21,9 +27,33 @@ class WorkerPool(OwnPool):
     _lowered_size = 1
     _lowered_until_s = _expects_work_until_s = -math.inf
 
+    def __init__(self, source: Source, **options: Any) -> None:
+        super().__init__(source, **options)
+        self._needed_s: dict[int, float] = {}  # when so many connections were last in use
+
     def expect_work(self) -> None:
-        """For a while, grow as soon as a caller has to wait."""
+        """For a while, grow as soon as a caller has to wait, and keep the needed connections."""
         self._expects_work_until_s = monotonic() + EXPECTS_WORK_S
+
+    async def putconn(self, conn: Connection) -> None:
+        """Return a borrowed connection."""
+        self._needed_s[len(self._borrowed)] = monotonic()
+        await super().putconn(conn)
+
+    async def _run_chore(self, task: Chore) -> None:
+        """Set the minimum first, because the chore may be to close an unused connection."""
+        if (kept := self._kept_size()) != self.min_size:
+            await AsyncConnectionPool.resize(self, kept, self.allowed_size())
+        await task.run()
+
+    def _kept_size(self) -> int:
+        now_s = monotonic()
+        if now_s >= self._expects_work_until_s:
+            return 1
+        needed = [size for size, at_s in self._needed_s.items() if at_s > now_s - NEEDED_FOR_S]
+        # A minimum above the pool's size would open connections.
+        held = min(len(self.connections()), self.get_stats()["pool_size"], self.allowed_size())
+        return max(min(max(needed, default=1), held), 1)
 
     def allowed_size(self) -> int:
         """Return how many connections the pool may hold now."""
