@@ -1,5 +1,7 @@
 """The head of a lane is written by one claim at a time, which has locked the lane."""
 
+import asyncio
+
 import pytest
 
 from awa.queues import service as queues
@@ -17,6 +19,31 @@ async def test_claim_skips_a_lane_that_another_claim_has_locked(stage: Stage) ->
     assert claiming.result() == [job]
     assert await second.claim_ids() == []
     await stage.audit()
+
+
+async def test_claim_waits_if_all_lanes_are_locked(stage: Stage) -> None:
+    priorities = 1, 2
+    first, second = await stage.actors(2)
+    await stage.lift_lock_timeout("lock_any_lane")
+    jobs = [job for priority in priorities for job in await first.enqueue(priority=priority)]
+    async with stage.until_end() as stopped, first.conn.transaction():
+        assert await first.claim_ids() == jobs
+        jobs = [job for priority in priorities for job in await second.enqueue(priority=priority)]
+        waiting = await stopped.enter_async_context(second.blocked(second.claim_ids()))
+    assert waiting.result() == jobs
+    await stage.audit()
+
+
+async def test_claim_does_not_wait_if_a_lane_is_free(stage: Stage) -> None:
+    """A stuck lane would slow the others down, and two claims could wait for each other."""
+    first, second = await stage.actors(2)
+    await stage.lift_lock_timeout("lock_any_lane")
+    (urgent,) = await first.enqueue(priority=1)
+    (normal,) = await first.enqueue(priority=2)
+    async with first.conn.transaction():
+        assert await first.claim_ids(limit=1) == [urgent]
+        with pytest.raises(AssertionError, match=rf"did not stop .*\[{normal}\]"):
+            await stage.until_stopped(second, asyncio.create_task(second.claim_ids()), None)
 
 
 async def test_lanes_lock_is_not_taken_for_a_foreign_one(stage: Stage) -> None:
@@ -66,7 +93,7 @@ async def test_claim_takes_jobs_from_other_lanes_if_one_is_locked(stage: Stage) 
 async def test_claims_of_the_same_lanes_in_opposite_order_do_not_deadlock(stage: Stage) -> None:
     """Each claim has locked one lane and tries the other's.
 
-    Claims skip locked lanes instead of waiting.
+    Claims skip a lane that stays locked.
     """
     first, second = await stage.actors(2)
     (here,) = await first.enqueue(queue="here")

@@ -10,7 +10,9 @@ from tests.concurrency.stage import Rewrite
 READ_TOMBSTONES = "o_seqs := o_seqs - awa.tombstones_within(p_lane, o_seqs);"
 
 TRY_LANE = """IF NOT (CASE WHEN p_may_bypass THEN awa.take_lock(awa.lane_lock(), p_lane)
-    ELSE pg_try_advisory_xact_lock(awa.lane_lock(), p_lane) END) THEN o_jobs := 0; RETURN; END IF;"""
+    ELSE awa.try_lane(p_lane) END) THEN o_jobs := 0; RETURN; END IF;"""
+
+NO_EARLY_LOCK = Rewrite("claiming/claim", "awa.try_lane((plan.lanes[1]).lane_id)", "true")
 
 BEFORE_SNAPSHOT = "    PERFORM awa.pause_point('claim.before_snapshot');\n"
 
@@ -131,6 +133,7 @@ MUTATIONS = (
     Mutation(
         "a claim locks the lane before reading its head",
         (
+            NO_EARLY_LOCK,
             Rewrite("lanes/claim_lane", TRY_LANE, ""),
             Rewrite(
                 "lanes/claim_lane",
@@ -143,6 +146,7 @@ MUTATIONS = (
     Mutation(
         "a claim reads the head in a new statement after locking the lane",
         (
+            NO_EARLY_LOCK,
             Rewrite("lanes/claim_lane", TRY_LANE, ""),
             Rewrite("lanes/claim_lane", BEFORE_SNAPSHOT, ""),
             Rewrite("lanes/claim_lane", "alone boolean;", "alone boolean; is_free boolean;"),
@@ -161,6 +165,16 @@ MUTATIONS = (
             ),
         ),
         test_claim_heads.test_head_is_read_in_a_later_statement_than_the_lanes_lock,
+    ),
+    Mutation(
+        "a claim waits if all lanes are locked",
+        (NO_EARLY_LOCK,),
+        test_claim_heads.test_claim_waits_if_all_lanes_are_locked,
+    ),
+    Mutation(
+        "a claim waits only if no lane is free",
+        (Rewrite("claiming/claim", "IF awa.try_lane(candidate.lane_id) THEN", "IF false THEN"),),
+        test_claim_heads.test_claim_does_not_wait_if_a_lane_is_free,
     ),
     Mutation(
         "a claim keeps its lane's kind of lock from being switched",

@@ -193,7 +193,7 @@ async def test_idle_queue_polls_until_older_transactions_have_ended(
 
 async def test_idle_queue_polls_while_others_hold_its_jobs(wake: Sleeper) -> None:
     await until_idle(wake)
-    for _ in range(idle.LOCKED_MAX_RETRIES + 1):
+    for _ in range(POLL_POLICY.idle_after_sleeps + 1):
         assert wake.poll.next_s == wake.poll.first_s
         wake.begin()
         await wake.sleep(poll=True)

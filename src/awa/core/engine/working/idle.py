@@ -14,7 +14,6 @@ Jobs from the coordinator of Citus can't be announced, so on its nodes an idle s
 
 import asyncio
 import math
-import random
 from dataclasses import dataclass
 from time import monotonic
 from typing import Final
@@ -30,10 +29,6 @@ from awa.core.support.waiting import Backoff, wait
 # A notification can still get lost: its sender may die after the commit, or the server's queue of
 # notifications may be full.
 ANNOUNCED_SLEEP_S: Final = 10.0
-# A burst wakes many workers, and only one can claim from a lane at a time. The others try again a
-# few times at random moments, before they poll.
-LOCKED_MAX_RETRIES: Final = 8
-LOCKED_RETRY_MAX_S: Final = 0.015
 
 log = Log("awa.worker")
 
@@ -65,7 +60,6 @@ class Sleeper:
         self._must_poll = False
         self._streak = 0
         self._sleeps = 0
-        self._retries = 0
 
     def listen(self, listener: Listener | None) -> None:
         """Set the working listener, or None. The lock is lost with the old one."""
@@ -93,13 +87,14 @@ class Sleeper:
     def found(self) -> None:
         """Record that work was found."""
         self.poll.reset()
-        self._sleeps = self._retries = 0
+        self._sleeps = 0
         self._streak += 1
 
     async def sleep(self, at_most_s: float = math.inf, *, poll: bool = False) -> None:
         """Sleep until there may be something to do.
 
-        `poll` means that there may be something soon without a notification.
+        `poll` means that there may be something soon without a notification. Even an idle sleeper
+        then begins with the short sleeps of a busy one.
         """
         if self.signal.is_set():
             await self.stay_busy()
@@ -107,19 +102,17 @@ class Sleeper:
         self._streak = 0
         if self._must_poll:
             at_most_s = min(at_most_s, self.poll.longest_s / 2)
-        self._retries = self._retries + 1 if poll else 0
         if self._listener is None:
             await self._wait(min(at_most_s, self.poll.advance()))
-        elif self.idle and 0 < self._retries <= LOCKED_MAX_RETRIES:
-            await self._wait(min(at_most_s, random.uniform(0.0, LOCKED_RETRY_MAX_S)))
+        elif (poll or not self.idle) and self._sleeps < self._poll_policy.idle_after_sleeps:
+            self._sleeps += 1
+            await self._wait(min(at_most_s, self._poll_policy.short_sleep_s))
         elif self.idle:
             if self._marked_by is None and not poll:
+                self._sleeps = 0
                 await self._wait_for_notification(at_most_s)
             elif poll or not await self._is_announced():
                 await self._wait(min(at_most_s, self.poll.advance()))
-        elif self._sleeps < self._poll_policy.idle_after_sleeps:
-            self._sleeps += 1
-            await self._wait(min(at_most_s, self._poll_policy.short_sleep_s))
         elif not await self._mark(idle=True):
             # Another session probes the lock, so no notification will come. Poll instead.
             await self._wait(min(at_most_s, self.poll.advance()))

@@ -111,3 +111,8 @@ BEGIN
         PERFORM awa.follow_claimed(p_lane, keyed_positions);
     END IF;
 END $$;
+
+-- Returns whether a claim can use a lane at once. It always can, because lanes aren't locked.
+CREATE OR REPLACE FUNCTION awa.try_lane(p_lane int) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN true;

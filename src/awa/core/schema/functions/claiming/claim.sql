@@ -1,7 +1,8 @@
 -- Claims up to p_limit jobs of a queue for a runtime, in order of priority.
 -- moves: available -> running
 -- index: the indexes of awa.claim_lane
--- bound: p_limit jobs; lanes that another worker is claiming from are skipped
+-- bound: p_limit jobs; lanes that other sessions have locked are skipped, after the wait of
+--        awa.lock_any_lane
 -- params: queue, limit, runtime (registered and alive), deadline_s (seconds per attempt, or null);
 --         kinds (null: all; see awa.positions_of_kinds), read_to (by lane id, the position at
 --         which to look for those kinds; without one, the front of the lane)
@@ -65,10 +66,10 @@ BEGIN
       FROM (SELECT) single_row  -- a queue needn't have settings
       LEFT JOIN awa.queue_meta settings ON settings.queue = p_queue;
 
-    -- 2. Handle pauses, limits, priorities, kinds and rules. The outer condition repeats the inner
-    -- ones, so that a plain queue evaluates only one expression before its job starts.
-    IF is_paused OR has_paused_release OR is_limited OR has_rules OR cardinality(plan.lanes) > 1
-       OR p_kinds IS NOT NULL OR current_setting('transaction_isolation') <> 'read committed' THEN
+    -- 2. Handle pauses, limits, priorities, kinds and rules. The outer conditions repeat the inner
+    -- ones, so that a plain queue evaluates few expressions before its job starts.
+    IF is_paused OR has_paused_release OR is_limited OR cardinality(plan.lanes) > 1
+       OR current_setting('transaction_isolation') <> 'read committed' THEN
         IF current_setting('transaction_isolation') <> 'read committed' THEN
             PERFORM awa.require_read_committed();
         END IF;
@@ -82,6 +83,12 @@ BEGIN
         IF cardinality(plan.lanes) > 1 THEN
             plan := awa.order_lanes(plan);
         END IF;
+    END IF;
+    -- Claims of a limited queue meet at the queue's lock instead.
+    IF NOT (is_limited OR plan.may_bypass OR awa.try_lane((plan.lanes[1]).lane_id)) THEN
+        PERFORM awa.lock_any_lane(plan.lanes);
+    END IF;
+    IF has_rules OR p_kinds IS NOT NULL THEN
         IF p_kinds IS NOT NULL THEN
             plan.kinds := awa.kinds_to_search(plan, p_kinds, has_rules);
             plan.read_to := p_read_to;
@@ -147,6 +154,27 @@ RETURNS SETOF awa.claimed_job
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     RETURN QUERY SELECT * FROM awa.claim_jobs($1, $2, $3, $4, $5, $6);
+END $$;
+
+-- Locks the first free lane. If all are locked, it waits a moment for the first, because the claim
+-- that has them is usually about to commit.
+-- bound: the lanes, and one wait of lock_timeout
+-- So a claim never waits while it has one of the queue's lanes, or could take one. The timeout is
+-- caught, and doesn't reach the server's log.
+CREATE OR REPLACE FUNCTION awa.lock_any_lane(p_lanes awa.lanes[]) RETURNS void
+LANGUAGE plpgsql VOLATILE SET lock_timeout = '10ms' AS $$
+DECLARE
+    candidate awa.lanes;
+BEGIN
+    FOREACH candidate IN ARRAY p_lanes LOOP
+        IF awa.try_lane(candidate.lane_id) THEN
+            RETURN;
+        END IF;
+    END LOOP;
+    PERFORM pg_advisory_xact_lock(awa.lane_lock(), (p_lanes[1]).lane_id);
+    RETURN;  -- a timeout at the moment of the grant is raised here, inside the block
+EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+    RETURN;  -- awa.claim_lane reports the lanes as locked
 END $$;
 
 -- Returns the last row of awa.claim, which tells the worker when to claim again, or no row.
@@ -216,7 +244,7 @@ BEGIN
            bool_or(l.copy = awa.resume_copy())
       INTO plan.lanes, plan.aged_lanes, has_resume_lane
       FROM unnest(lanes) l CROSS JOIN (VALUES (true), (false)) aged(first)
-     WHERE NOT aged.first OR l.effective_priority < l.priority;
+     WHERE NOT aged.first OR (l.effective_priority < l.priority AND plan.aged_share > 0);
     IF has_resume_lane THEN
         PERFORM awa.close_empty_resume_lanes(lanes);
     END IF;

@@ -89,7 +89,7 @@ DECLARE
 BEGIN
     -- 1. Lock the lane, so that only one claim at a time extends its head. Never wait for it.
     IF NOT (CASE WHEN p_may_bypass THEN awa.take_lock(awa.lane_lock(), p_lane)
-                 ELSE pg_try_advisory_xact_lock(awa.lane_lock(), p_lane) END) THEN
+                 ELSE awa.try_lane(p_lane) END) THEN
         o_jobs := 0;
         RETURN;
     END IF;
@@ -294,6 +294,12 @@ BEGIN
                                       pending, lane_total, p_claimed_at);
     END IF;
 END $$;
+
+-- Takes the advisory lock of a lane until the transaction ends, and returns whether it did
+-- (phase 1). The caller has locked awa.bypassed_locks and found it empty.
+CREATE OR REPLACE FUNCTION awa.try_lane(p_lane int) RETURNS boolean
+LANGUAGE sql VOLATILE
+    RETURN pg_try_advisory_xact_lock(awa.lane_lock(), p_lane);
 
 -- Raises the error for a database whose stored transaction IDs belong to another cluster (phase 3).
 CREATE OR REPLACE FUNCTION awa.raise_restored_database() RETURNS void
