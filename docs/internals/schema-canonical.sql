@@ -1136,14 +1136,6 @@ UNION ALL
     p.runtime_id
    FROM awa.past_places p
   WHERE (p.outcome <> 'returned'::awa.attempt_outcome);
-CREATE TABLE awa.rule_reservations (
-    rule_id uuid NOT NULL,
-    value_key bigint NOT NULL,
-    job_id bigint NOT NULL,
-    cost numeric NOT NULL,
-    since timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    renewed_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
-);
 CREATE TABLE awa.rule_tallies (
     rule_id uuid NOT NULL,
     is_merged boolean DEFAULT false NOT NULL,
@@ -1208,6 +1200,14 @@ UNION ALL
     p.started_at,
     p.ended_at
    FROM awa.past_runtimes p;
+CREATE TABLE awa.rule_reservations (
+    rule_id uuid NOT NULL,
+    value_key bigint NOT NULL,
+    job_id bigint NOT NULL,
+    cost numeric NOT NULL,
+    since timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    renewed_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
+);
 CREATE TABLE awa.activity_totals (
     slot smallint NOT NULL,
     scope text NOT NULL,
@@ -1225,6 +1225,16 @@ CREATE TABLE awa.dlq_entries (
     kind text NOT NULL,
     fingerprint text NOT NULL,
     error text
+);
+CREATE TABLE awa.rule_starts (
+    rule_id uuid NOT NULL,
+    total bigint NOT NULL,
+    at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    jobs integer NOT NULL,
+    value_key bigint DEFAULT 0 NOT NULL,
+    value_total bigint,
+    cost numeric,
+    cost_total numeric
 );
 CREATE TABLE awa.stopping_handlers (
     key_hash bigint NOT NULL,
@@ -2268,16 +2278,6 @@ ALTER TABLE awa.rule_events ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
     NO MINVALUE
     NO MAXVALUE
     CACHE 1
-);
-CREATE TABLE awa.rule_starts (
-    rule_id uuid NOT NULL,
-    total bigint NOT NULL,
-    at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    jobs integer NOT NULL,
-    value_key bigint DEFAULT 0 NOT NULL,
-    value_total bigint,
-    cost numeric,
-    cost_total numeric
 );
 CREATE TABLE awa.rule_sweep (
     one boolean DEFAULT true NOT NULL,

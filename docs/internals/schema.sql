@@ -1282,14 +1282,6 @@ CREATE VIEW awa.job_claims AS
            FROM awa.attempt_closures x
           WHERE ((x.slot = r.slot) AND (x.lane_id = r.lane_id) AND (x.claim_no = c.claim_no) AND (x.outcome = 'returned'::awa.attempt_outcome) AND (x.seqs @> r.lane_seq))
          OFFSET 0)));
-CREATE TABLE awa.rule_reservations (
-    rule_id uuid NOT NULL,
-    value_key bigint NOT NULL,
-    job_id bigint NOT NULL,
-    cost numeric NOT NULL,
-    since timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    renewed_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
-);
 CREATE TABLE awa.rule_tallies (
     rule_id uuid NOT NULL,
     is_merged boolean DEFAULT false NOT NULL,
@@ -1354,6 +1346,14 @@ UNION ALL
     p.started_at,
     p.ended_at
    FROM awa.past_runtimes p;
+CREATE TABLE awa.rule_reservations (
+    rule_id uuid NOT NULL,
+    value_key bigint NOT NULL,
+    job_id bigint NOT NULL,
+    cost numeric NOT NULL,
+    since timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    renewed_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
+);
 CREATE TABLE awa.activity_totals (
     slot smallint NOT NULL,
     scope text NOT NULL,
@@ -1371,6 +1371,16 @@ CREATE TABLE awa.dlq_entries (
     kind text NOT NULL,
     fingerprint text NOT NULL,
     error text
+);
+CREATE TABLE awa.rule_starts (
+    rule_id uuid NOT NULL,
+    total bigint NOT NULL,
+    at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    jobs integer NOT NULL,
+    value_key bigint DEFAULT 0 NOT NULL,
+    value_total bigint,
+    cost numeric,
+    cost_total numeric
 );
 CREATE TABLE awa.stopping_handlers (
     key_hash bigint NOT NULL,
@@ -2637,16 +2647,6 @@ ALTER TABLE awa.rule_events ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
     NO MINVALUE
     NO MAXVALUE
     CACHE 1
-);
-CREATE TABLE awa.rule_starts (
-    rule_id uuid NOT NULL,
-    total bigint NOT NULL,
-    at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    jobs integer NOT NULL,
-    value_key bigint DEFAULT 0 NOT NULL,
-    value_total bigint,
-    cost numeric,
-    cost_total numeric
 );
 CREATE TABLE awa.rule_sweep (
     one boolean DEFAULT true NOT NULL,

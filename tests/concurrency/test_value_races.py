@@ -156,3 +156,19 @@ async def test_closing_a_rule_deletes_the_value_that_the_watcher_is_adding(stage
         closing = operator.fetch("SELECT awa.close_rule(%s, 60)", rule)
         await afterwards.enter_async_context(operator.blocked(closing))
     assert [one["action"] for one in await story(leader)] == ["rule.opened", "rule.closed"]
+
+
+async def test_renewal_of_reservations_does_not_wait_for_a_claim_that_has_the_rule(stage):
+    claimer, other = await stage.actors(2)
+    quota = {"rate_limit": 100, "rate_period_seconds": 3600, "cost": "arg:tokens"}
+    await create(claimer, "limit", quota, kind="k")
+    await claimer.enqueue(2, args_json=b'{"tokens": 60}')
+    await take(claimer)
+    await claimer.conn.execute(
+        "UPDATE awa.rule_reservations SET renewed_at = now() - '4 s'::interval"
+    )
+    await claimer.conn.execute("SET lock_timeout = '1 ms'")
+    async with other.conn.transaction():
+        await other.conn.execute("SELECT FROM awa.rules FOR NO KEY UPDATE")
+        await other.conn.execute("SELECT FROM awa.rule_reservations FOR UPDATE")
+        assert await take(claimer) == []

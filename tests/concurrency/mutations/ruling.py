@@ -46,6 +46,12 @@ MUTATIONS = (
         races.test_concurrent_claims_of_two_queues_dont_exceed_a_limit,
     ),
     Mutation(
+        "a claim renews reservations only if it can lock their rule",
+        (Rewrite("rules/quotas", "IF FOUND THEN", "IF true THEN"),),
+        values.test_renewal_of_reservations_does_not_wait_for_a_claim_that_has_the_rule,
+        database_error=LockNotAvailable,
+    ),
+    Mutation(
         "a sweep checks under lock that its jobs still wait",
         (
             Rewrite(

@@ -102,21 +102,23 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.held_keys(p_rule uuid, p_limit int) RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    key_ bigint := awa.value_key(random()::text);
-    keys bigint[] := '{}';
+    start constant bigint := awa.value_key(random()::text);
 BEGIN
-    WHILE cardinality(keys) < p_limit LOOP
-        -- The next key, or after the highest one the lowest.
-        key_ := coalesce((SELECT held.value_key FROM awa.held_by_value held
-                           WHERE held.rule_id = p_rule AND held.value_key > key_
-                           ORDER BY held.value_key LIMIT 1),
-                         (SELECT held.value_key FROM awa.held_by_value held
-                           WHERE held.rule_id = p_rule
-                           ORDER BY held.value_key LIMIT 1));
-        EXIT WHEN key_ IS NULL OR key_ = ANY (keys);
-        keys := keys || key_;
-    END LOOP;
-    RETURN keys;
+    -- Skip from key to key in the index: first above the start, and then up to it.
+    RETURN ARRAY(
+        SELECT next_key.value_key
+          FROM (VALUES (start, 9223372036854775807), (-9223372036854775808, start)) span(low, high)
+         CROSS JOIN LATERAL (
+               WITH RECURSIVE walk(value_key) AS (
+                   SELECT span.low
+                   UNION ALL
+                   SELECT held.value_key FROM walk CROSS JOIN LATERAL (
+                       SELECT held.value_key FROM awa.held_by_value held
+                        WHERE held.rule_id = p_rule AND held.value_key > walk.value_key
+                          AND held.value_key <= span.high
+                        ORDER BY held.value_key LIMIT 1) held)
+               SELECT walk.value_key FROM walk OFFSET 1) next_key
+         LIMIT p_limit);
 END $$;
 
 -- Returns whether a rule holds jobs of a queue: for a value, or (null) for any.

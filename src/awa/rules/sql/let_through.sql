@@ -47,6 +47,7 @@ CREATE OR REPLACE FUNCTION awa.release_for_claim(
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     retry_s constant float8 := 0.005;
+    locked_s constant float8 := 0.1;
     -- The claim's free slots, or null if other jobs may be waiting for them
     room constant int := CASE WHEN p_progress.jobs = p_plan.max_jobs
                                 OR (NOT p_progress.is_busy AND p_progress.has_more IS NOT TRUE)
@@ -59,6 +60,10 @@ BEGIN
     IF p_round = 0 THEN
         again_s := awa.let_through(p_plan.queue, p_plan.max_jobs, p_plan.kinds);
         has_released := again_s = 0 AND room > 0;
+        -- Other sessions have locked jobs of the lanes, and won't notify when they let go.
+        IF room IS NULL OR NOT is_clear THEN
+            again_s := CASE WHEN again_s > locked_s THEN locked_s ELSE again_s END;
+        END IF;
     END IF;
     FOR rule IN SELECT active.id FROM awa.active_rules active
                  WHERE CASE WHEN active.action = 'fair' AND NOT awa.observes(active.spec)

@@ -40,32 +40,36 @@ BEGIN
              WHERE entry.lane_id = p_lane AND entry.lane_seq = p_seq LIMIT 1);
 END $$;
 
--- Returns the reservations that count. Their job is held by the rule in a queue that isn't paused,
--- or is on its way to a claim and hasn't been held by another rule since.
+-- Returns the reservations of a value, with the queue and kind of each job that the rule still
+-- holds. It is inlined.
 -- index: rule_reservations, deferred_jobs and queue_meta primary keys, rule_jobs (job_id)
 -- bound: the value's reservations: one for each queue, and the jobs that were let through
-CREATE OR REPLACE FUNCTION awa.live_reservations(p_rule uuid, p_key bigint)
-RETURNS SETOF awa.rule_reservations
-LANGUAGE plpgsql VOLATILE AS $$
-DECLARE
-    lapse_s constant float8 := 10;
-    now_ constant timestamptz := clock_timestamp();
-BEGIN
-    RETURN QUERY
-    SELECT reserved.* FROM awa.rule_reservations reserved
-     WHERE reserved.rule_id = p_rule AND reserved.value_key = p_key
-       AND reserved.renewed_at BETWEEN now_ - make_interval(secs => lapse_s) AND now_
-       AND coalesce(
-           (SELECT (held.held_by = p_rule AND settings.paused IS NOT TRUE) IS TRUE
-              FROM awa.deferred_jobs held LEFT JOIN awa.queue_meta settings USING (queue)
-             WHERE held.job_id = reserved.job_id),
-           (SELECT ruled.rule_id = p_rule AND ruled.outcome = 'let_through' FROM awa.rule_jobs ruled
-             WHERE ruled.job_id = reserved.job_id ORDER BY ruled.at DESC LIMIT 1));
-END $$;
+-- Only *live* reservations count. They haven't lapsed, and their job is held by the rule in a queue
+-- that isn't paused, or is on its way to a claim and hasn't been held by another rule since.
+CREATE OR REPLACE FUNCTION awa.reservations(p_rule uuid, p_key bigint, p_now timestamptz)
+RETURNS TABLE (job_id bigint, cost numeric, since timestamptz, renewed_at timestamptz, queue text,
+               kind text, is_live boolean)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT reserved.job_id, reserved.cost, reserved.since, reserved.renewed_at,
+           CASE WHEN job.is_held THEN job.queue END, job.kind,
+           reserved.renewed_at BETWEEN p_now - interval '10 seconds' AND p_now
+           AND coalesce(
+               job.is_held AND NOT job.is_paused,
+               (SELECT ruled.rule_id = p_rule AND ruled.outcome = 'let_through'
+                  FROM awa.rule_jobs ruled
+                 WHERE ruled.job_id = reserved.job_id ORDER BY ruled.at DESC LIMIT 1))
+      FROM awa.rule_reservations reserved
+      LEFT JOIN LATERAL (
+           SELECT held.queue, held.kind, (held.held_by = p_rule) IS TRUE AS is_held,
+                  settings.paused IS TRUE AS is_paused
+             FROM awa.deferred_jobs held LEFT JOIN awa.queue_meta settings USING (queue)
+            WHERE held.job_id = reserved.job_id OFFSET 0) job ON true
+     WHERE reserved.rule_id = p_rule AND reserved.value_key = p_key;
+END;
 
 -- Returns those of a value's jobs that the quota has room for. Jobs with a reservation come first,
 -- whether they are given or not, and no job passes one that doesn't fit.
--- index: rule_starts_by_value, the indexes of awa.live_reservations
+-- index: rule_starts_by_value, the indexes of awa.reservations
 -- bound: the given jobs
 -- params: the rule, its spec, the value's key (0: no `per`); the jobs in order, and their costs
 CREATE OR REPLACE FUNCTION awa.within_quota(p_rule uuid, p_spec jsonb, p_key bigint, p_ids bigint[],
@@ -73,7 +77,9 @@ CREATE OR REPLACE FUNCTION awa.within_quota(p_rule uuid, p_spec jsonb, p_key big
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     quota constant numeric := p_spec ->> 'rate_limit';
-    used constant record := awa.used_in_period(p_rule, p_spec, p_key);
+    now_ constant timestamptz := clock_timestamp();
+    used constant numeric := coalesce(
+        (SELECT cost FROM awa.used_in_period(p_rule, awa.rate_period(p_spec), p_key, now_)), 0);
 BEGIN
     RETURN ARRAY(
         SELECT line.job_id
@@ -81,57 +87,83 @@ BEGIN
                        sum(own.cost) OVER (ORDER BY reserved.since, given.no, job_id) - own.cost
                            AS cost_ahead
                   FROM unnest(p_ids, p_costs) WITH ORDINALITY given(job_id, cost, no)
-                  FULL JOIN awa.live_reservations(p_rule, p_key) reserved USING (job_id)
+                  FULL JOIN (SELECT * FROM awa.reservations(p_rule, p_key, now_) WHERE is_live)
+                       reserved USING (job_id)
                  CROSS JOIN coalesce(given.cost, reserved.cost) own(cost)) line
          WHERE line.no IS NOT NULL
-           AND used.cost + line.cost_ahead + least(line.cost, quota) <= quota
+           AND used + line.cost_ahead + least(line.cost, quota) <= quota
          ORDER BY line.no);
 END $$;
 
--- Returns the reservations, live or not, of the held jobs that a claim could start.
--- index: rule_reservations and deferred_jobs primary keys
--- params: the rule, the value's key (0: no `per`); the claim's queue and kinds (null: all)
-CREATE OR REPLACE FUNCTION awa.reservations_for_claim(p_rule uuid, p_key bigint, p_queue text,
-                                                      p_kinds text[])
-RETURNS SETOF awa.rule_reservations
-LANGUAGE sql VOLATILE AS $$
-    SELECT reserved.* FROM awa.rule_reservations reserved
-     WHERE reserved.rule_id = p_rule AND reserved.value_key = p_key
-       AND (SELECT held.held_by = p_rule AND held.queue = p_queue
-                   AND (held.kind = ANY (p_kinds)) IS NOT FALSE
-              FROM awa.deferred_jobs held WHERE held.job_id = reserved.job_id);
-$$;
-
--- Returns whether a claim's next job has a recent reservation, and still doesn't fit. Most polls
+-- Returns the values in which a claim's next job has a reservation and still doesn't fit, and the
+-- earliest time at which that may change. Renews these reservations. Most claims of a waiting queue
 -- end here, without a lock and without reading arguments.
--- params: as awa.reservations_for_claim, with the rule's spec
-CREATE OR REPLACE FUNCTION awa.awaits_quota(p_rule uuid, p_spec jsonb, p_key bigint, p_queue text,
-                                            p_kinds text[]) RETURNS boolean
+-- index: the indexes of awa.reservations and awa.used_in_period
+-- bound: the reservations of the given values
+-- params: the rule, its spec, the values' keys (null: no `per`); the claim's queue and kinds (null:
+--         all)
+CREATE OR REPLACE FUNCTION awa.awaiting_quota(
+    p_rule uuid, p_spec jsonb, p_keys bigint[], p_queue text, p_kinds text[],
+    OUT keys bigint[], OUT opens_at timestamptz)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    renew_s constant float8 := 3;
+    quota constant numeric := p_spec ->> 'rate_limit';
+    period constant interval := awa.rate_period(p_spec);
     now_ constant timestamptz := clock_timestamp();
+    renew_before constant timestamptz := now_ - interval '3 seconds';
+    old_keys bigint[];
+    old_ids bigint[];
 BEGIN
-    RETURN (SELECT awa.within_quota(p_rule, p_spec, p_key, array_agg(reserved.job_id),
-                                    array_agg(reserved.cost)) = '{}'
-              FROM awa.reservations_for_claim(p_rule, p_key, p_queue, p_kinds) reserved
-            HAVING bool_and(reserved.renewed_at
-                            BETWEEN now_ - make_interval(secs => renew_s) AND now_)) IS TRUE;
+    IF NOT p_spec ? 'cost' THEN RETURN; END IF;
+    -- In an empty period, a job waits for the one ahead of it, which starts at once.
+    SELECT array_agg(value.key), min(coalesce(used.falls_at, now_ + period)),
+           array_agg(value.key) FILTER (WHERE next_job.renewed_at < renew_before),
+           array_agg(next_job.job_id) FILTER (WHERE next_job.renewed_at < renew_before)
+      INTO keys, opens_at, old_keys, old_ids
+      FROM (SELECT coalesce(key, 0) FROM unnest(p_keys) key) value(key)
+     CROSS JOIN LATERAL (
+           SELECT line.*
+             FROM (SELECT reserved.*,
+                          sum(reserved.cost) OVER (ORDER BY reserved.since, reserved.job_id)
+                              - reserved.cost AS cost_ahead
+                     FROM awa.reservations(p_rule, value.key, now_) reserved
+                    WHERE reserved.is_live) line
+            WHERE line.queue = p_queue AND (line.kind = ANY (p_kinds)) IS NOT FALSE
+            ORDER BY line.since, line.job_id LIMIT 1) next_job
+      LEFT JOIN LATERAL awa.used_in_period(p_rule, period, value.key, now_) used ON true
+     WHERE coalesce(used.cost, 0) + next_job.cost_ahead + least(next_job.cost, quota) > quota;
+    IF old_keys IS NULL THEN RETURN; END IF;
+    -- A value that can't be renewed here, as after a change of the rule's `cost`, is left to
+    -- awa.reserve_quota.
+    PERFORM FROM awa.rules stored WHERE stored.id = p_rule FOR NO KEY UPDATE SKIP LOCKED;
+    IF FOUND THEN
+        WITH renewed AS (
+            UPDATE awa.rule_reservations own SET renewed_at = clock_timestamp()
+              FROM unnest(old_keys, old_ids) due(key, job_id)
+             WHERE own.rule_id = p_rule AND own.value_key = due.key AND own.job_id = due.job_id
+               AND own.cost = (SELECT awa.job_cost(p_spec ->> 'cost', job.tags, job.args,
+                                                   job.metadata, job.created_at)
+                                 FROM awa.deferred_jobs job WHERE job.job_id = due.job_id)
+            RETURNING own.value_key)
+        SELECT ARRAY(SELECT unnest(old_keys) EXCEPT TABLE renewed) INTO old_keys;
+    END IF;
+    keys := ARRAY(SELECT unnest(keys) EXCEPT SELECT unnest(old_keys));
 END $$;
 
 -- Returns the held jobs that fit into the quota. Reserves it for them, and for the first job that
 -- doesn't fit. The caller has locked the rule.
 -- index: deferred_jobs primary key, the indexes of awa.within_quota
 -- bound: the given jobs
--- params: as awa.awaits_quota; the first held jobs, locked. No more than their number is returned.
+-- params: the rule, its spec, the value's key (0: no `per`); the claim's queue and kinds (null:
+--         all); the first held jobs, locked. No more than their number is returned.
 CREATE OR REPLACE FUNCTION awa.reserve_quota(p_rule uuid, p_spec jsonb, p_key bigint, p_queue text,
                                              p_kinds text[], p_first bigint[]) RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
     -- Jobs with a higher priority may have come before these since they made their reservation.
     reserved constant bigint[] := ARRAY(
-        SELECT own.job_id FROM awa.reservations_for_claim(p_rule, p_key, p_queue, p_kinds) own
-         ORDER BY own.since);
+        SELECT own.job_id FROM awa.reservations(p_rule, p_key, now()) own
+         WHERE own.queue = p_queue AND (own.kind = ANY (p_kinds)) IS NOT FALSE ORDER BY own.since);
     ids bigint[];
     costs numeric[];
     fitting bigint[];

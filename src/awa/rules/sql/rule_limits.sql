@@ -13,56 +13,6 @@ LANGUAGE sql STABLE
             'max_running', awa.own_share((p_spec ->> 'max_running')::bigint, p_divided_by),
             'rate_limit', awa.own_share((p_spec ->> 'rate_limit')::bigint, p_divided_by))) END;
 
--- Returns how many more jobs of each value may start under a limit. The caller locks the rule if it
--- starts them. A rate with a `cost` is left to awa.within_quota.
--- index: rule_attempts primary key, rule_starts_by_value, the indexes of awa.own_positions
--- bound: the rule's running jobs, and two probes for each value
--- params: the rule, its spec, distinct keys (null: the limit has no `per`)
-CREATE OR REPLACE FUNCTION awa.rooms_in_limit(p_rule uuid, p_spec jsonb, p_keys bigint[])
-RETURNS TABLE (value_key bigint, room bigint)
-LANGUAGE plpgsql VOLATILE AS $$
-DECLARE
-    unlimited constant bigint := 2147483647;
-    running constant jsonb
-        := CASE WHEN p_spec ? 'max_running' THEN awa.running_by_value(p_rule) END;
-BEGIN
-    -- A limit that the spec lacks gives null, which `least` ignores.
-    RETURN QUERY
-    SELECT given.key, greatest(0, least(
-               unlimited,
-               (p_spec ->> 'max_running')::bigint
-                   - coalesce((running ->> lookup.key::text)::bigint, 0),
-               CASE WHEN p_spec ? 'rate_limit' AND NOT p_spec ? 'cost'
-                    THEN (p_spec ->> 'rate_limit')::bigint
-                         - (awa.used_in_period(p_rule, p_spec, lookup.key)).jobs END))
-      FROM unnest(p_keys) given(key), coalesce(given.key, 0) lookup(key);
-END $$;
-
--- Returns how many jobs of a value have started in the last period of a rate, and their cost.
--- index: rule_starts_by_value
--- bound: two probes
-CREATE OR REPLACE FUNCTION awa.used_in_period(p_rule uuid, p_spec jsonb, p_key bigint,
-                                              OUT jobs bigint, OUT cost numeric)
-LANGUAGE plpgsql VOLATILE AS $$
-DECLARE
-    now_ constant timestamptz := clock_timestamp();
-    -- From the start of the claim, so that the limit also holds for the jobs' `attempted_at`.
-    since constant timestamptz
-        := statement_timestamp()
-           - make_interval(secs => (p_spec ->> 'rate_period_seconds')::float8);
-    so_far constant record := awa.value_starts_so_far(p_rule, p_key, now_);
-BEGIN
-    SELECT so_far.jobs - coalesce(starts.value_total, starts.total) + starts.jobs,
-           so_far.cost - coalesce(starts.cost_total, starts.value_total, starts.total)
-               + coalesce(starts.cost, starts.jobs)
-      INTO jobs, cost
-      FROM awa.rule_starts starts
-     WHERE starts.rule_id = p_rule AND starts.value_key BETWEEN p_key AND p_key
-       AND starts.at > since AND starts.at <= now_
-     ORDER BY starts.value_key, starts.at LIMIT 1;
-    IF NOT FOUND THEN jobs := 0; cost := 0; END IF;
-END $$;
-
 -- Returns the running total of a rule's starts at a time.
 -- Starts in the future are from before the clock was set back, and count as old.
 CREATE OR REPLACE FUNCTION awa.starts_so_far(p_rule uuid, p_at timestamptz) RETURNS bigint
@@ -73,20 +23,76 @@ BEGIN
                       ORDER BY starts.at DESC, starts.total DESC LIMIT 1), 0);
 END $$;
 
--- As awa.starts_so_far, for the jobs of one value and their cost. The range condition and the order
--- force rule_starts_by_value.
-CREATE OR REPLACE FUNCTION awa.value_starts_so_far(p_rule uuid, p_key bigint, p_at timestamptz,
-                                                   OUT jobs bigint, OUT cost numeric)
+-- As awa.starts_so_far, for the jobs of one value and their cost. It is inlined. The range
+-- condition and the order force rule_starts_by_value.
+CREATE OR REPLACE FUNCTION awa.value_starts_so_far(p_rule uuid, p_key bigint, p_at timestamptz)
+RETURNS TABLE (jobs bigint, cost numeric)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT coalesce(latest.value_total, latest.total, 0),
+           coalesce(latest.cost_total, latest.value_total, latest.total, 0)
+      FROM (SELECT) single_row LEFT JOIN (
+           SELECT starts.total, starts.value_total, starts.cost_total FROM awa.rule_starts starts
+            WHERE starts.rule_id = p_rule AND starts.value_key BETWEEN p_key AND p_key
+              AND starts.at <= p_at
+            ORDER BY starts.value_key DESC, starts.at DESC, starts.total DESC LIMIT 1) latest
+        ON true;
+END;
+
+-- Returns how many jobs of a value have started in the last period of a rate, their cost, and when
+-- the first of them leaves the period. Returns no row if none has started. It is inlined.
+-- index: rule_starts_by_value
+-- bound: two probes
+-- The period counts from the start of the claim, so that the limit also holds for the jobs'
+-- `attempted_at`.
+CREATE OR REPLACE FUNCTION awa.used_in_period(p_rule uuid, p_period interval, p_key bigint,
+                                              p_now timestamptz)
+RETURNS TABLE (jobs bigint, cost numeric, falls_at timestamptz)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT so_far.jobs - coalesce(oldest.value_total, oldest.total) + oldest.jobs,
+           so_far.cost - coalesce(oldest.cost_total, oldest.value_total, oldest.total)
+               + coalesce(oldest.cost, oldest.jobs),
+           oldest.at + p_period
+      FROM (SELECT starts.at, starts.jobs, starts.total, starts.value_total, starts.cost,
+                   starts.cost_total
+              FROM awa.rule_starts starts
+             WHERE starts.rule_id = p_rule AND starts.value_key BETWEEN p_key AND p_key
+               AND starts.at > statement_timestamp() - p_period AND starts.at <= p_now
+             ORDER BY starts.value_key, starts.at LIMIT 1) oldest,
+           awa.value_starts_so_far(p_rule, p_key, p_now) so_far;
+END;
+
+-- Returns the period of a limit's rate, or null if it has no rate.
+CREATE OR REPLACE FUNCTION awa.rate_period(p_spec jsonb) RETURNS interval
+LANGUAGE sql IMMUTABLE RETURN make_interval(secs => (p_spec ->> 'rate_period_seconds')::float8);
+
+-- Returns how many more jobs of each value may start under a limit. The caller locks the rule if it
+-- starts them. A rate with a `cost` is left to awa.within_quota.
+-- index: rule_attempts primary key, rule_starts_by_value, the indexes of awa.own_positions
+-- bound: the rule's running jobs, and two probes for each value
+-- params: the rule, its spec, distinct keys (null: the limit has no `per`)
+-- returns: opens_at, if the rate is used up: the earliest time at which it has room again
+CREATE OR REPLACE FUNCTION awa.rooms_in_limit(p_rule uuid, p_spec jsonb, p_keys bigint[])
+RETURNS TABLE (value_key bigint, room bigint, opens_at timestamptz)
 LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    unlimited constant bigint := 2147483647;
+    running_max constant bigint := p_spec ->> 'max_running';
+    rate constant bigint := CASE WHEN NOT p_spec ? 'cost' THEN p_spec ->> 'rate_limit' END;
+    period constant interval := awa.rate_period(p_spec);
+    running constant jsonb
+        := CASE WHEN running_max IS NOT NULL THEN awa.running_by_value(p_rule) END;
+    now_ constant timestamptz := clock_timestamp();
 BEGIN
-    SELECT coalesce(starts.value_total, starts.total),
-           coalesce(starts.cost_total, starts.value_total, starts.total)
-      INTO jobs, cost
-      FROM awa.rule_starts starts
-     WHERE starts.rule_id = p_rule AND starts.value_key BETWEEN p_key AND p_key
-       AND starts.at <= p_at
-     ORDER BY starts.value_key DESC, starts.at DESC, starts.total DESC LIMIT 1;
-    IF NOT FOUND THEN jobs := 0; cost := 0; END IF;
+    -- A limit that the spec lacks gives null, which `least` ignores.
+    RETURN QUERY
+    SELECT given.key,
+           greatest(0, least(unlimited, rate - coalesce(used.jobs, 0),
+                             running_max - coalesce((running ->> lookup.key::text)::bigint, 0))),
+           CASE WHEN used.jobs >= rate THEN used.falls_at END
+      FROM unnest(p_keys) given(key)
+     CROSS JOIN LATERAL (SELECT coalesce(given.key, 0)) lookup(key)
+      LEFT JOIN LATERAL (SELECT * FROM awa.used_in_period(p_rule, period, lookup.key, now_)
+                          WHERE rate IS NOT NULL OFFSET 0) used ON true;
 END $$;
 
 -- Returns the positions of the open attempts that count towards a rule's max_running.
@@ -268,8 +274,8 @@ END $$;
 -- Puts jobs of a queue that limits hold back into lanes, as far as there is room. Returns the
 -- seconds until another claim is worthwhile, or null if no limit holds a job of this queue.
 -- moves: available (held) -> available
--- index: the indexes of awa.held_keys, awa.rooms_in_limit and awa.admit_jobs
--- bound: p_limit jobs and 100 values for each limit, and the held jobs of other kinds before them
+-- index: the indexes of awa.held_keys, awa.rooms_in_limit, awa.awaiting_quota and awa.admit_jobs
+-- bound: p_limit jobs and 250 values for each limit, and the held jobs of other kinds before them
 -- params: the queue, the limit and the kinds of a claim (null: all)
 -- With `per`, they go to the turn lane. At the end of a long backlog, each value would get no more
 -- than its limit for each pass through that backlog. So they do with a `cost`, because the quota
@@ -277,25 +283,31 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.let_through(p_queue text, p_limit int, p_kinds text[]) RETURNS float8
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    poll_s constant float8 := 0.1;
-    values_max constant int := 100;
+    values_max constant int := 250;
     again_s float8;
     rule record;
+    keys bigint[];
+    waiting record;
     value record;
+    opens_at timestamptz;
     ids bigint[];
     locked bigint[];
 BEGIN
     FOR rule IN SELECT * FROM awa.limits_holding(p_queue) LOOP
         CONTINUE WHEN p_kinds IS NOT NULL AND NOT awa.is_holding_kinds(rule.id, p_queue, p_kinds);
-        again_s := least(again_s, poll_s);
+        keys := CASE WHEN rule.spec ? 'per' THEN awa.held_keys(rule.id, values_max)
+                     ELSE '{NULL}' END;
+        waiting := awa.awaiting_quota(rule.id, rule.spec, keys, p_queue, p_kinds);
+        -- Values beyond the sample may have room.
+        opens_at := CASE WHEN cardinality(keys) < values_max THEN waiting.opens_at ELSE now() END;
         ids := '{}';
-        FOR value IN SELECT * FROM awa.rooms_in_limit(rule.id, rule.spec, CASE
-                         WHEN rule.spec ? 'per' THEN awa.held_keys(rule.id, values_max)
-                         ELSE '{NULL}' END) capacity WHERE capacity.room > 0 LOOP
-            IF rule.spec ? 'cost' THEN
-                CONTINUE WHEN awa.awaits_quota(rule.id, rule.spec, coalesce(value.value_key, 0),
-                                               p_queue, p_kinds);
-            END IF;
+        FOR value IN SELECT * FROM awa.rooms_in_limit(rule.id, rule.spec, ARRAY(
+                         SELECT key FROM unnest(keys) key
+                          WHERE coalesce(key, 0) NOT IN (SELECT unnest(waiting.keys)))) LOOP
+            opens_at := least(opens_at, value.opens_at);
+            CONTINUE WHEN value.room = 0;
+            CONTINUE WHEN NOT awa.is_holding(rule.id, value.value_key, p_queue);
+            opens_at := now();  -- in case other sessions have locked the rule or the jobs
             -- Without the lock, the next claim couldn't start them either.
             PERFORM FROM awa.rules stored WHERE stored.id = rule.id FOR NO KEY UPDATE SKIP LOCKED;
             EXIT WHEN NOT FOUND;
@@ -308,11 +320,41 @@ BEGIN
             ids := ids || locked;
             EXIT WHEN cardinality(ids) >= p_limit;
         END LOOP;
-        CONTINUE WHEN ids = '{}';
-        PERFORM awa.admit_jobs(rule.id, ids, rule.spec ?| '{per,cost}');
-        again_s := 0;
+        IF ids = '{}' THEN
+            again_s := least(again_s, awa.limit_wait_s(rule.id, rule.spec, p_queue,
+                                                       cardinality(keys), opens_at));
+        ELSE
+            PERFORM awa.admit_jobs(rule.id, ids, rule.spec ?| '{per,cost}');
+            again_s := 0;
+        END IF;
     END LOOP;
     RETURN again_s;
+END $$;
+
+-- Returns the seconds for which a worker sleeps when a limit has no room for the jobs of its queue.
+-- index: rule_attempts and lanes primary keys
+-- bound: the rule's running jobs
+-- params: the rule, its spec, the queue; the number of waiting values; when a rate has room (null:
+--         none is used up)
+-- A changed rule wakes a worker, and so does the end of its own job. Rarer events don't, such as
+-- the cancellation of a job with a reservation. The checks for them become less frequent as they
+-- have more values to read, but they renew the reservations in time.
+CREATE OR REPLACE FUNCTION awa.limit_wait_s(p_rule uuid, p_spec jsonb, p_queue text, p_values int,
+                                            p_opens_at timestamptz) RETURNS float8
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    poll_s constant float8 := 0.1;
+    rate_check_min_s constant float8 := 1;
+    check_max_s constant float8 := 5;
+    check_s float8 := least(0.05 * p_values, check_max_s);
+BEGIN
+    IF NOT p_spec ? 'max_running' THEN
+        check_s := greatest(check_s, rate_check_min_s);
+    ELSIF EXISTS (SELECT FROM awa.rule_attempts attempt JOIN awa.lanes lane USING (lane_id)
+                   WHERE attempt.rule_id = p_rule AND lane.queue <> p_queue) THEN
+        RETURN poll_s;  -- the end of that job won't wake this queue
+    END IF;
+    RETURN greatest(poll_s, least(check_s, extract(epoch FROM p_opens_at - statement_timestamp())));
 END $$;
 
 -- Returns those of the queues in which a claim could release jobs of these kinds: a fair rule holds
@@ -333,7 +375,7 @@ BEGIN
                        awa.own_spec(active.spec, active.divided_by) AS spec
                   FROM awa.active_rules active
                  WHERE active.action IN ('limit', 'fair') AND p_queues <> '{}' LOOP
-        IF rule.action = 'fair' THEN
+        IF rule.action = 'fair' OR (rule.spec ? 'cost' AND NOT rule.spec ? 'max_running') THEN
             queues := p_queues;
         ELSIF rule.spec ? 'per' THEN
             queues := ARRAY(

@@ -217,8 +217,8 @@ CREATE OR REPLACE TRIGGER end_once BEFORE UPDATE OF spec, expires_at, ended_at, 
                                               ON awa.rules
     FOR EACH ROW WHEN (old.ended_at IS NOT NULL) EXECUTE FUNCTION awa.refuse_change();
 
--- Records what happens to a rule, and tells the workers about a new one. A transaction can name
--- the actor and the reason of a change in awa.actor and awa.reason.
+-- Records what happens to a rule, and tells the workers about a new rule or a changed limit. A
+-- transaction can name the actor and the reason of a change in awa.actor and awa.reason.
 CREATE OR REPLACE FUNCTION awa.note_rule() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
@@ -241,6 +241,9 @@ BEGIN
                                                               to_jsonb(new) -> field.name))
           FROM unnest('{spec,expires_at}'::text[]) field(name)
          WHERE to_jsonb(old) -> field.name <> to_jsonb(new) -> field.name;
+        -- Workers sleep until the old limit has room.
+        PERFORM awa.notify_if_idle(lane.queue) FROM awa.lanes lane
+          WHERE new.action = 'limit' AND awa.is_holding(new.id, NULL, lane.queue);
     END IF;
     IF new.ended_at IS NULL AND awa.counts_running(new.action, new.spec) THEN
         PERFORM awa.count_running_under(new.id);

@@ -87,6 +87,8 @@ class OtherQueuesLoop(QueueLoop):
     def _found(self, claimable: Collection[str], blocked: Collection[str]) -> None:
         stands_back = self._worker.suspects.containment.stands_back
         self._turns.keep({queue for queue in claimable if not stands_back(queue)}, blocked)
+        for queue in self._search.queues_with_own_jobs:
+            self._turns.jobs_found(queue)
         self.wake.notify()
 
     async def _claim_next(self, limit: int) -> Claimed | AwaError:

@@ -154,6 +154,11 @@ class QueueSearch:
         self._soon = asyncio.Event()
         self._stepping = asyncio.Lock()
 
+    @property
+    def queues_with_own_jobs(self) -> Collection[str]:
+        """The queues whose lanes have jobs of this worker's kinds."""
+        return self._lanes.with_own_kinds.keys()
+
     def own_kinds(self, queue: str) -> OwnKinds:
         """Return the kinds for a claim from this queue, and where in its lanes they begin."""
         kinds = self._remaining_kinds.get(queue, self._kinds)

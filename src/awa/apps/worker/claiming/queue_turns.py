@@ -56,6 +56,11 @@ class QueueTurns:
             self._turns[queue] = known[queue]
         self._blocked = {queue: turn for queue, turn in known.items() if queue in blocked}
 
+    def jobs_found(self, queue: str) -> None:
+        """End a queue's wait for a rule, which may not apply to the jobs in its lanes."""
+        if (turn := self._turns.get(queue)) is not None and turn.waits_for_rule:
+            turn.ready_at_s = 0.0
+
     def jobs_ended(self, queue: str) -> None:
         """Give a queue a turn, because its next job may have waited for one that has ended.
 
@@ -113,6 +118,6 @@ class QueueTurns:
             wait_s = turn.empty_wait_s
         elif turn.waits_for_rate:
             wait_s = min(throttle.again_s, max(LONGEST_S, len(self._turns) / RATE_CHECKS_PER_S))
-        else:  # a rule may not apply to the next job that arrives
+        else:  # no notification tells this loop of a changed rule
             wait_s = min(throttle.again_s, EMPTY_WAIT_MAX_S)
         turn.ready_at_s = monotonic() + wait_s
