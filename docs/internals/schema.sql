@@ -1166,6 +1166,14 @@ UNION ALL
     finished_places.enqueue_shard,
     finished_places.progress
    FROM awa.finished_places;
+CREATE VIEW awa.parked_jobs AS
+ SELECT job_id,
+    priority,
+    concurrency_key,
+    concurrency_limit,
+    (awa.is_sequential(concurrency_key, metadata) IS TRUE) AS is_sequential
+   FROM awa.deferred_jobs d
+  WHERE ((state = 'available'::text) AND (held_by IS NULL));
 CREATE TABLE awa.workflow_inbox (
     workflow_id bigint NOT NULL,
     step_id bigint DEFAULT 0 NOT NULL,
@@ -1300,14 +1308,6 @@ CREATE SEQUENCE awa.job_positions
     NO MINVALUE
     NO MAXVALUE
     CACHE 1;
-CREATE VIEW awa.parked_jobs AS
- SELECT job_id,
-    priority,
-    concurrency_key,
-    concurrency_limit,
-    (awa.is_sequential(concurrency_key, metadata) IS TRUE) AS is_sequential
-   FROM awa.deferred_jobs d
-  WHERE ((state = 'available'::text) AND (held_by IS NULL));
 CREATE TABLE awa.held_ranges (
     lane_id integer NOT NULL,
     seqs int8multirange NOT NULL,

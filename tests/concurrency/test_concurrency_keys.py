@@ -62,6 +62,16 @@ async def test_open_enqueue_uses_one_permit_of_its_key_and_delays_no_other_job(
     await settled(stage, quick, left=[first], limit=2)
 
 
+async def test_open_enqueue_does_not_lock_a_permit_that_is_in_use(stage: Stage) -> None:
+    slow, quick = await stage.actors(2)
+    await quick.enqueue_keyed(limit=2)
+    async with slow.conn.transaction():
+        await slow.enqueue_keyed(limit=2)
+        await quick.finish(await quick.claim())
+        later = await quick.enqueue_keyed(limit=2)
+        assert await quick.claim_ids() == later
+
+
 async def test_permit_is_free_again_if_the_admission_rolls_back(stage: Stage) -> None:
     first, second = await stage.actors(2)
     async with first.rolled_back():
@@ -243,6 +253,28 @@ async def test_completed_job_hands_its_permit_to_the_next(stage: Stage) -> None:
     assert await actor.claim_ids() == [second]
     await actor.cancel_running([second])
     await settled(stage, actor, left=[])
+
+
+async def test_set_of_completions_frees_one_permit_and_hands_on_another(stage: Stage) -> None:
+    actor = await stage.actor()
+    await actor.enqueue_keyed(key="idle")
+    _first, second = await actor.enqueue_keyed(2, key="busy")
+    await actor.finish(await actor.claim())
+    assert await actor.claim_ids() == [second]
+    assert await stage.fetch(PLACES) == (1, 1, 0)
+
+
+async def test_repeated_completion_does_not_free_the_permit_of_a_later_attempt(
+    stage: Stage,
+) -> None:
+    actor = await stage.actor()
+    (job,) = await actor.enqueue_keyed()
+    first_attempt = await actor.claim()
+    await actor.finish(first_attempt, "returned")
+    assert await actor.claim_ids() == [job]
+    assert await actor.finish(first_attempt) == {}
+    await actor.enqueue_keyed()
+    assert await actor.claim_ids() == []
 
 
 async def test_job_with_a_lower_limit_waits_until_fewer_jobs_of_its_key_run(stage: Stage) -> None:

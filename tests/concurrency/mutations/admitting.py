@@ -41,7 +41,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a sequential job that has started stays first",
-        (Rewrite(FILE, "PERFORM awa.keep_turns(p_ids);", ""),),
+        (Rewrite(FILE, "unused := awa.keep_turns(p_ids);", ""),),
         order.test_late_commit_does_not_interrupt_a_job_that_has_started,
     ),
     Mutation(
@@ -151,6 +151,31 @@ MUTATIONS = (
         races.test_ending_attempt_admits_a_job_that_was_committed_before_it_looked,
     ),
     Mutation(
+        "a single completion passes on the place of the job",
+        (Rewrite("lanes/attempts", "IF job.concurrency_key IS NOT NULL", "IF false"),),
+        races.test_completed_job_hands_its_permit_to_the_next,
+    ),
+    Mutation(
+        "a single completion releases keys only if it has ended the attempt",
+        (Rewrite("lanes/attempts", "IF NOT FOUND THEN RETURN false;", "IF false THEN"),),
+        races.test_repeated_completion_does_not_free_the_permit_of_a_later_attempt,
+    ),
+    Mutation(
+        "a place is freed only if no job is parked",
+        (Rewrite(FILE, "AND NOT EXISTS (SELECT FROM awa.first_parked(job.key) OFFSET 0)", ""),),
+        races.test_ending_attempt_admits_a_job_that_was_committed_before_it_looked,
+    ),
+    Mutation(
+        "a set passes on its other places after freeing one",
+        (Rewrite(FILE, " OR cardinality(p_ids) > 1", ""),),
+        races.test_set_of_completions_frees_one_permit_and_hands_on_another,
+    ),
+    Mutation(
+        "an admission doesn't lock a place that is in use",
+        (Rewrite(FILE, "CONTINUE WHEN free = ANY (p_used);", ""),),
+        races.test_open_enqueue_does_not_lock_a_permit_that_is_in_use,
+    ),
+    Mutation(
         "a job that is handed back at shutdown keeps its place",
         (Rewrite(FINISH, " AND j.outcome <> 'returned' HAVING", " HAVING"),),
         races.test_job_handed_back_at_shutdown_keeps_its_permit,
@@ -167,17 +192,17 @@ MUTATIONS = (
     ),
     Mutation(
         "a new job doesn't overtake a parked job",
-        (Rewrite(FILE, "OR awa.has_parked(o.concurrency_key)", ""),),
+        (Rewrite(FILE, "WHERE NOT EXISTS (SELECT FROM awa.first_parked(o.concurrency_key))", ""),),
         races.test_new_job_leaves_a_free_permit_to_a_parked_job,
     ),
     Mutation(
         "a new job counts the places beyond its own limit",
-        (Rewrite(FILE, "IF o.concurrency_limit <=", "IF 1000 <="),),
+        (Rewrite(FILE, "OR o.concurrency_limit <=", "OR 1000 <="),),
         races.test_new_job_with_a_lower_limit_waits_although_its_permit_is_free,
     ),
     Mutation(
         "a new job doesn't overtake a line",
-        (Rewrite(FILE, "OR awa.first_in_line(o.concurrency_key) IS NOT NULL", ""),),
+        (Rewrite(FILE, "awa.first_in_line(o.concurrency_key) IS NOT NULL", "false"),),
         order.test_new_job_without_the_option_waits_for_a_sequential_retry,
     ),
     Mutation(

@@ -60,7 +60,7 @@ MUTATIONS = (
     without(
         "a superseded job is cancelled instead of promoted",
         races.test_failed_run_is_not_retried_after_a_call_that_came_during_it,
-        "PERFORM awa.cancel_superseded(parked.debounced);",
+        "PERFORM awa.cancel_superseded(debounced);",
         "NULL;",
         file="upkeep/promote",
     ),

@@ -57,7 +57,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a single completion releases a unique key",
-        (Rewrite("lanes/attempts", "k.key = held_key AND", "false AND"),),
+        (Rewrite("lanes/attempts", "k.job_id = job.job_id AND", "false AND"),),
         test_ending_twice.test_single_completion_releases_a_unique_key,
     ),
     Mutation(

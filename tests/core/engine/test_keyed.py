@@ -111,11 +111,16 @@ async def test_job_with_a_free_key_skips_the_steps_that_it_does_not_need(
 
 
 @pytest.mark.lanes
-async def test_single_unique_job_completes_without_the_general_function(world: World) -> None:
-    await world.enqueue_unique()
+@pytest.mark.parametrize("keys", [("unique",), ("concurrency",), ("unique", "concurrency")])
+async def test_single_job_with_keys_completes_without_the_general_function(
+    world: World, keys: tuple[str, ...]
+) -> None:
+    options = {"unique": "unique_opts => '{}'", "concurrency": "concurrency_key => 'k'"}
+    await world.conn.execute(f"SELECT awa.enqueue('a', {', '.join(options[k] for k in keys)})")
     attempts = await world.claim()
     async with called_functions(world.conn) as called:
         await world.finish(attempts)
     assert "complete_one" in called
     assert "finish_with_outcomes" not in called
-    assert await world.holder() is None
+    held = "SELECT job_id FROM awa.unique_keys UNION SELECT job_id FROM awa.concurrency_admissions"
+    assert await (await world.conn.execute(held)).fetchall() == []

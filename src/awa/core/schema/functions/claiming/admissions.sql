@@ -16,6 +16,15 @@ SELECT d.job_id, d.priority, d.concurrency_key, d.concurrency_limit,
   FROM awa.deferred_jobs d
  WHERE d.state = 'available' AND d.held_by IS NULL;
 
+-- Returns the first job that waits for a permit of this key, or no row. It is inlined.
+-- index: deferred_jobs (concurrency_key, priority, job_id), which the ORDER BY forces
+CREATE OR REPLACE FUNCTION awa.first_parked(p_key text)
+RETURNS TABLE (job_id bigint, concurrency_limit smallint)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT d.job_id, d.concurrency_limit FROM awa.parked_jobs d WHERE d.concurrency_key = p_key
+     ORDER BY d.priority, d.job_id LIMIT 1;
+END;
+
 -- Returns the permits of a key that are in use, by admitted jobs or by handlers that outlive their
 -- attempts (see awa.await_handlers). It is inlined. A handler without a stored permit has the first.
 -- index: concurrency_admissions and stopping_handlers primary keys
@@ -68,28 +77,30 @@ LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     before constant int := awa.admissions_so_far();
+    used smallint[];
+    unused text;
 BEGIN
-    IF before >= awa.admissions_max() OR awa.is_sequential(o.concurrency_key, o.metadata)
-       OR awa.has_parked(o.concurrency_key) THEN
+    IF before >= awa.admissions_max() OR awa.is_sequential(o.concurrency_key, o.metadata) THEN
         RETURN false;
     END IF;
-    IF o.concurrency_limit <= (SELECT count(*) FROM awa.used_permits(o.concurrency_key))
-       OR awa.first_in_line(o.concurrency_key) IS NOT NULL THEN
+    SELECT ARRAY(SELECT permit.place FROM awa.used_permits(o.concurrency_key) permit) INTO used
+     WHERE NOT EXISTS (SELECT FROM awa.first_parked(o.concurrency_key));
+    IF NOT FOUND OR o.concurrency_limit <= cardinality(used) THEN RETURN false; END IF;
+    -- After the permits, because a sequential job that frees its permit may return to the line.
+    IF awa.first_in_line(o.concurrency_key) IS NOT NULL THEN RETURN false; END IF;
+    IF NOT awa.take_place(o.concurrency_key, p_job, o.concurrency_limit, used) THEN
         RETURN false;
     END IF;
-    IF NOT awa.take_place(o.concurrency_key, p_job, o.concurrency_limit) THEN RETURN false; END IF;
-    PERFORM set_config('awa.admissions', (before + 1)::text, true);
+    unused := set_config('awa.admissions', (before + 1)::text, true);
     RETURN true;
 END $$;
 
 -- Returns whether a job waits for a permit of this key.
--- index: deferred_jobs (concurrency_key, priority, job_id), which the ORDER BY forces
+-- index: the index of awa.first_parked
 CREATE OR REPLACE FUNCTION awa.has_parked(p_key text) RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-    PERFORM FROM awa.parked_jobs d WHERE d.concurrency_key = p_key
-      ORDER BY d.priority, d.job_id LIMIT 1;
-    RETURN FOUND;
+    RETURN EXISTS (SELECT FROM awa.first_parked(p_key));
 END $$;
 
 -- Returns how many jobs this transaction has admitted.
@@ -113,9 +124,7 @@ DECLARE
     parked record;
     taken bigint[] := '{}';
 BEGIN
-    SELECT least(p_limit, d.concurrency_limit - used) INTO free
-      FROM awa.parked_jobs d WHERE d.concurrency_key = p_key
-     ORDER BY d.priority, d.job_id LIMIT 1;
+    SELECT least(p_limit, d.concurrency_limit - used) INTO free FROM awa.first_parked(p_key) d;
     IF coalesce(free, 0) <= 0 THEN RETURN taken; END IF;
     first_ := awa.first_in_line(p_key);
     IF first_ IS NOT NULL THEN
@@ -139,15 +148,19 @@ END $$;
 -- Gives a job one of the permits of its key, and returns whether one was free.
 -- index: concurrency_admissions primary key
 -- bound: the permits of the key
-CREATE OR REPLACE FUNCTION awa.take_place(p_key text, p_job bigint, p_places int) RETURNS boolean
+-- params: the key, the job, its limit, and the permits in use if the caller has just read them
+CREATE OR REPLACE FUNCTION awa.take_place(p_key text, p_job bigint, p_places int,
+                                          p_used smallint[] DEFAULT NULL) RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
-DECLARE
-    free int;
 BEGIN
-    FOR free IN SELECT g FROM generate_series(1, p_places) g
-                 WHERE NOT EXISTS (SELECT FROM awa.used_permits(p_key) a WHERE a.place = g)
-                 ORDER BY g LOOP
-        PERFORM awa.pause_point('admit.before_lock');
+    IF p_used IS NULL THEN
+        p_used := ARRAY(SELECT permit.place FROM awa.used_permits(p_key) permit);
+    END IF;
+    FOR free IN 1 .. p_places LOOP
+        CONTINUE WHEN free = ANY (p_used);
+        IF current_setting('awa.pause_points', true) <> '' THEN
+            PERFORM awa.pause_point('admit.before_lock');
+        END IF;
         CONTINUE WHEN NOT pg_try_advisory_xact_lock(awa.key_place_lock(),
                                                     hashtext(format('%s %s', free, p_key)));
         -- A new statement: the previous holder of the lock has committed and may have taken the
@@ -222,15 +235,13 @@ BEGIN
     END LOOP;
 END $$;
 
--- Passes the permits of jobs that end or leave their lanes to the next parked jobs, and frees the
--- others. Workflows keep theirs: see awa.keep_permits.
+-- Gives up the permits of jobs that end or leave their lanes. Workflows keep theirs: see
+-- awa.keep_permits.
 -- moves: available (parked) -> available
 -- index: as awa.admit
 -- bound: the given rows
 -- params: the transaction id, taken before any position is drawn; jobs whose new rows this
 --         transaction has written, and the keys that they had
--- The row stays if there is a next job, so a passed permit never looks free. No lock is needed
--- besides the job's own.
 CREATE OR REPLACE FUNCTION awa.release_places(p_txid xid8, p_ids bigint[], p_keys text[])
     RETURNS void
 LANGUAGE plpgsql VOLATILE
@@ -238,42 +249,67 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bit
 SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
     kept constant bigint[] := awa.keep_permits(p_txid, p_ids);
+    unused text;
+BEGIN
+    unused := awa.keep_turns(p_ids);
+    IF kept <> '{}' THEN
+        SELECT array_agg(job.id), array_agg(job.key) INTO p_ids, p_keys
+          FROM unnest(p_ids, p_keys) job(id, key) WHERE job.id <> ALL (kept);
+    END IF;
+    unused := awa.pass_places(p_txid, p_ids, p_keys);
+END $$;
+
+-- Passes the permits of these jobs to the next parked jobs, and frees the others.
+-- moves: available (parked) -> available
+-- index: as awa.admit
+-- bound: the given rows
+-- params: as awa.release_places, whose planner settings the caller needs too
+-- The row stays if there is a next job, so a passed permit never looks free. No lock is needed
+-- besides the job's own.
+CREATE OR REPLACE FUNCTION awa.pass_places(p_txid xid8, p_ids bigint[], p_keys text[]) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
     leaving record;
     next_ids bigint[];
     admitted bigint[] := '{}';
     again text[] := '{}';  -- a parked job may be able to use a different permit
 BEGIN
-    PERFORM awa.keep_turns(p_ids);
-    FOR leaving IN
-        SELECT a.key, array_agg(a.place ORDER BY a.place) AS places
-          FROM (SELECT DISTINCT u.id, u.key FROM unnest(p_ids, p_keys) u(id, key)
-                 WHERE u.id <> ALL (kept)) u
-          JOIN awa.concurrency_admissions a ON a.key = u.key AND a.job_id = u.id
-         GROUP BY a.key ORDER BY a.key
-    LOOP
-        next_ids := '{}';
-        IF awa.has_parked(leaving.key) THEN
+    DELETE FROM awa.concurrency_admissions a
+     USING (SELECT unnest(p_ids) AS id, unnest(p_keys) AS key) job
+     WHERE a.key = job.key AND a.job_id = job.id
+       AND NOT EXISTS (SELECT FROM awa.first_parked(job.key) OFFSET 0);
+    IF NOT FOUND OR cardinality(p_ids) > 1 THEN
+        FOR leaving IN
+            SELECT a.key, array_agg(a.place ORDER BY a.place) AS places
+              FROM (SELECT DISTINCT u.id, u.key FROM unnest(p_ids, p_keys) u(id, key)) u
+              JOIN awa.concurrency_admissions a ON a.key = u.key AND a.job_id = u.id
+             GROUP BY a.key ORDER BY a.key
+        LOOP
             next_ids := awa.next_parked(leaving.key, leaving.places);
             UPDATE awa.concurrency_admissions a SET job_id = u.id
               FROM unnest(leaving.places, next_ids) u(place, id)
              WHERE a.key = leaving.key AND a.place = u.place AND u.id IS NOT NULL;
             admitted := admitted || next_ids;
-        END IF;
-        CONTINUE WHEN cardinality(next_ids) = cardinality(leaving.places);
-        DELETE FROM awa.concurrency_admissions a
-         WHERE a.key = leaving.key AND a.place = ANY (leaving.places[cardinality(next_ids) + 1:]);
-        -- Written this way to use the key's index. Equivalent queries read the parked jobs of all
-        -- keys.
-        IF EXISTS (SELECT FROM (SELECT d.job_id FROM awa.parked_jobs d
-                                 WHERE d.concurrency_key = leaving.key
-                                 ORDER BY d.priority, d.job_id LIMIT cardinality(next_ids) + 1) k
-                    WHERE k.job_id <> ALL (next_ids)) THEN
-            again := again || leaving.key;
-        END IF;
-    END LOOP;
-    IF cardinality(admitted) > 0 THEN PERFORM awa.enter_lanes_of_keys(p_txid, admitted); END IF;
-    IF cardinality(again) > 0 THEN PERFORM awa.admit(p_txid, again); END IF;
-    PERFORM awa.pause_point('release.before_end');
+            CONTINUE WHEN cardinality(next_ids) = cardinality(leaving.places);
+            DELETE FROM awa.concurrency_admissions a
+             WHERE a.key = leaving.key
+               AND a.place = ANY (leaving.places[cardinality(next_ids) + 1:]);
+            -- Written this way to use the key's index. Equivalent queries read the parked jobs of
+            -- all keys.
+            IF EXISTS (SELECT FROM (SELECT d.job_id FROM awa.parked_jobs d
+                                     WHERE d.concurrency_key = leaving.key
+                                     ORDER BY d.priority, d.job_id
+                                     LIMIT cardinality(next_ids) + 1) k
+                        WHERE k.job_id <> ALL (next_ids)) THEN
+                again := again || leaving.key;
+            END IF;
+        END LOOP;
+        IF admitted <> '{}' THEN PERFORM awa.enter_lanes_of_keys(p_txid, admitted); END IF;
+        IF again <> '{}' THEN PERFORM awa.admit(p_txid, again); END IF;
+    END IF;
+    IF current_setting('awa.pause_points', true) <> '' THEN
+        PERFORM awa.pause_point('release.before_end');
+    END IF;
 END $$;
 
 -- Returns the parked jobs of a key that may have these permits, in order and locked.
@@ -357,9 +393,7 @@ BEGIN
            CASE WHEN count(p.key) >= p_keys_max THEN max(p.key) END
       INTO keys, last_key
       FROM awa.parked_keys(p_after, p_keys_max) p
-     CROSS JOIN LATERAL (SELECT d.concurrency_limit FROM awa.parked_jobs d
-                          WHERE d.concurrency_key = p.key
-                          ORDER BY d.priority, d.job_id LIMIT 1) f;
+     CROSS JOIN awa.first_parked(p.key) f;
     admitted := CASE WHEN keys IS NULL THEN 0 ELSE awa.admit(own_txid, keys) END;
     more := last_key IS NOT NULL;
     IF admitted >= awa.admissions_max() THEN last_key := p_after; more := true; END IF;

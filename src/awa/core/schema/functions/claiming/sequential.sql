@@ -55,29 +55,34 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.first_in_line(p_key text) RETURNS bigint
 LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_sort = off AS $$
+DECLARE
+    waiting bigint;
+    halting bigint;
 BEGIN
+    SELECT (SELECT d.job_id FROM awa.jobs_in_line d WHERE d.concurrency_key = p_key
+             ORDER BY d.has_turn NULLS LAST, d.position LIMIT 1),
+           (SELECT f.job_id FROM awa.finished_jobs f
+             WHERE f.concurrency_key BETWEEN p_key AND p_key
+               AND awa.halts_key(f.concurrency_key, f.state, f.metadata)
+             ORDER BY f.concurrency_key, f.job_id LIMIT 1)
+      INTO waiting, halting
+      FROM pg_index i
+     WHERE i.indexrelid = to_regclass('awa.finished_jobs_halting') AND i.indisvalid;
+    IF waiting IS NULL AND halting IS NULL THEN RETURN NULL; END IF;
     RETURN (
-        SELECT CASE WHEN w.has_turn THEN w.job_id
-                    WHEN coalesce(w.job_id, h.job_id) IS NOT NULL THEN coalesce(
-                         (SELECT min((SELECT d.job_id FROM awa.parked_jobs d
-                                       WHERE d.concurrency_key = p_key
-                                         AND d.priority BETWEEN p AND p AND NOT d.is_sequential
-                                         AND d.job_id < least(w.position, h.position,
-                                                              9e18)::bigint
-                                       ORDER BY d.priority, d.job_id LIMIT 1))
-                            FROM generate_series(1, 4) p),
-                         CASE WHEN h.position < w.position THEN h.job_id END,
-                         w.job_id, h.job_id) END
-          FROM pg_index i
-          LEFT JOIN (SELECT d.job_id, d.has_turn, d.position FROM awa.jobs_in_line d
-                      WHERE d.concurrency_key = p_key
-                      ORDER BY d.has_turn NULLS LAST, d.position LIMIT 1) w ON true
-          LEFT JOIN (SELECT f.job_id, awa.line_position(f.job_id, f.metadata) AS position
-                       FROM awa.finished_jobs f
-                      WHERE f.concurrency_key BETWEEN p_key AND p_key
-                        AND awa.halts_key(f.concurrency_key, f.state, f.metadata)
-                      ORDER BY f.concurrency_key, f.job_id LIMIT 1) h ON true
-         WHERE i.indexrelid = to_regclass('awa.finished_jobs_halting') AND i.indisvalid);
+        SELECT CASE WHEN w.has_turn THEN waiting ELSE coalesce(
+                    (SELECT min((SELECT d.job_id FROM awa.parked_jobs d
+                                  WHERE d.concurrency_key = p_key
+                                    AND d.priority BETWEEN p AND p AND NOT d.is_sequential
+                                    AND d.job_id < least(w.position, h.position, 9e18)::bigint
+                                  ORDER BY d.priority, d.job_id LIMIT 1))
+                       FROM generate_series(1, 4) p),
+                    CASE WHEN h.position < w.position THEN halting END, waiting, halting) END
+          FROM (SELECT) single_row
+          LEFT JOIN (SELECT d.has_turn, awa.line_position(d.job_id, d.metadata) AS position
+                       FROM awa.deferred_jobs d WHERE d.job_id = waiting) w ON true
+          LEFT JOIN (SELECT awa.line_position(f.job_id, f.metadata) AS position
+                       FROM awa.finished_jobs f WHERE f.job_id = halting) h ON true);
 END $$;
 
 CREATE OR REPLACE FUNCTION awa.hash_of_key(p_key text) RETURNS bigint LANGUAGE sql IMMUTABLE

@@ -32,8 +32,9 @@ DECLARE
     has_last_attempts boolean;
     cancelled_seqs bigint[];
     breaker_failures awa.rule_failures[];
+    unused text;
 BEGIN
-    PERFORM awa.require_read_committed();
+    unused := awa.require_read_committed();
 
     -- 1. Lock the claim rows, so that nobody else ends these attempts at the same time.
     only_slot := awa.lock_claims(p_lanes, p_claim_nos, p_seqs);
@@ -88,8 +89,8 @@ BEGIN
     IF breaker_failures IS NOT NULL THEN
         PERFORM awa.note_failures(breaker_failures);
     END IF;
-    PERFORM awa.forget_attempts(p_lanes, p_claim_nos, p_seqs);
-    PERFORM awa.announce_attempts(p_lanes, p_seqs);
+    unused := awa.forget_attempts(p_lanes, p_claim_nos, p_seqs);
+    unused := awa.announce_attempts(p_lanes, p_seqs);
 END $$;
 
 -- Completes the attempts that awa.complete can't end itself: their jobs have a unique key, a

@@ -4,8 +4,12 @@ LANGUAGE sql IMMUTABLE
     RETURN ROW(NULL, 'default', 2, NULL, 25, NULL, NULL, NULL, NULL, NULL, 1)::awa.job_options;
 
 -- Raises an error for invalid options, before anything is written.
+-- Each transaction sets up the expressions that it reaches, so a check is nested in the condition
+-- that the job has its option.
 CREATE OR REPLACE FUNCTION awa.check_job(o awa.job_options) RETURNS void
 LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+    unused text;
 BEGIN
     IF coalesce(length(o.queue), 0) NOT BETWEEN 1 AND 200 THEN
         RAISE EXCEPTION 'a queue name must have 1 to 200 characters, this one has %',
@@ -23,13 +27,24 @@ BEGIN
         PERFORM awa.check_name('a queue name', o.queue), awa.check_name('a kind', o.kind);
     END IF;
     IF o.run_at IS NOT NULL OR o.tags IS NOT NULL OR o.metadata IS NOT NULL
-       OR o.unique_opts IS NOT NULL OR o.concurrency_key IS NOT NULL
-       OR length(o.ordering_key) > 200 THEN
-        PERFORM awa.check_rare_options(o);
+       OR o.ordering_key IS NOT NULL THEN
+        unused := awa.check_rare_options(o);
     END IF;
+    IF o.concurrency_key IS NOT NULL THEN
+        IF length(o.concurrency_key) NOT BETWEEN 1 AND 200 THEN
+            RAISE EXCEPTION 'a concurrency key must have 1 to 200 characters, this one has %',
+                length(o.concurrency_key) USING ERRCODE = '22023';
+        ELSIF coalesce(o.concurrency_limit, 0) NOT BETWEEN 1 AND 1000 THEN
+            RAISE EXCEPTION 'concurrency_limit must be between 1 and 1000, got %',
+                coalesce(o.concurrency_limit::text, 'null') USING ERRCODE = '22023';
+        ELSIF awa.is_odd_name(o.concurrency_key) THEN
+            PERFORM awa.check_name('a concurrency key', o.concurrency_key);
+        END IF;
+    END IF;
+    IF o.unique_opts IS NOT NULL THEN unused := awa.check_unique_opts(o.unique_opts); END IF;
 END $$;
 
--- Checks the options that few jobs have. A separate function keeps awa.check_job fast.
+-- Checks the time, metadata, ordering key and tags of a job.
 CREATE OR REPLACE FUNCTION awa.check_rare_options(o awa.job_options) RETURNS void
 LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
@@ -46,19 +61,8 @@ BEGIN
         RAISE EXCEPTION 'an ordering key can have at most 200 characters, this one has %',
             length(o.ordering_key)
             USING ERRCODE = '22023', HINT = 'Pass a digest, such as md5(key).';
-    ELSIF length(o.concurrency_key) NOT BETWEEN 1 AND 200 THEN
-        RAISE EXCEPTION 'a concurrency key must have 1 to 200 characters, this one has %',
-            length(o.concurrency_key) USING ERRCODE = '22023';
-    ELSIF o.concurrency_key IS NOT NULL AND coalesce(o.concurrency_limit, 0) NOT BETWEEN 1
-        AND 1000 THEN
-        RAISE EXCEPTION 'concurrency_limit must be between 1 and 1000, got %',
-            coalesce(o.concurrency_limit::text, 'null') USING ERRCODE = '22023';
     END IF;
     IF o.tags IS NOT NULL THEN PERFORM awa.check_job_tags(o.tags); END IF;
-    IF awa.is_odd_name(o.concurrency_key) THEN
-        PERFORM awa.check_name('a concurrency key', o.concurrency_key);
-    END IF;
-    IF o.unique_opts IS NOT NULL THEN PERFORM awa.check_unique_opts(o.unique_opts); END IF;
 END $$;
 
 -- Raises an error if a job would lose a call, or never run, like check_complete in

@@ -45,13 +45,8 @@ CREATE OR REPLACE FUNCTION awa.enqueue_alike(
 LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET default_toast_compression = pglz AS $$
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
-    shard_count int;
-    lanes int[];    -- the lanes over which the jobs are spread
-    shard int;      -- the ordering key's shard (null: no ordering key)
-    route bytea;    -- the ordering key, as the jobs store it
-    unused text;    -- assigning a call's result is faster than PERFORM, which starts the executor
+    unused text;  -- assigning a call's result is faster than PERFORM, which starts the executor
 BEGIN
-    -- 1. Check the options.
     IF current_setting('transaction_isolation') <> 'read committed' THEN
         PERFORM awa.require_read_committed();
     END IF;
@@ -61,8 +56,39 @@ BEGIN
     END IF;
     created_at := clock_timestamp();
     state := CASE WHEN o.run_at > created_at THEN 'scheduled' ELSE 'available' END;
+    -- The positions are also the job IDs. Getting them from the insert with RETURNING would cost a
+    -- fifth more.
+    IF cardinality(p_args) = 1 THEN
+        job_ids := ARRAY[nextval('awa.job_positions')];
+    ELSE
+        job_ids := ARRAY(SELECT nextval('awa.job_positions')
+                           FROM generate_series(1, cardinality(p_args)));
+    END IF;
+    IF pg_column_size(p_args) > 1500 THEN
+        PERFORM awa.prefer_lz4();
+    END IF;
+    unused := awa.insert_alike(own_txid, created_at, job_ids, p_args, o);
+END $$;
 
-    -- 2. Choose the lanes. If there is one shard, this query finds its lane, which saves a call.
+-- Writes new jobs that differ only in their arguments, and wakes an idle worker.
+-- moves: nothing -> available | scheduled
+-- index: appends to ready_entries or deferred_jobs
+-- bound: the given rows
+-- params: the transaction's id, taken before the ids were drawn; the time of the call; ids,
+--         arguments and checked options. For a single job, also its encoded uniqueness options, and
+--         the concurrency key whose permit it has taken.
+CREATE OR REPLACE FUNCTION awa.insert_alike(
+    p_txid xid8, p_started timestamptz, p_ids bigint[], p_args json[], o awa.job_options,
+    p_recipe bytea DEFAULT NULL, p_key text DEFAULT NULL) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    shard_count int;
+    lanes int[];    -- the lanes over which the jobs are spread
+    shard int;      -- the ordering key's shard (null: no ordering key)
+    route bytea;    -- the ordering key, as the jobs store it
+    unused text;
+BEGIN
+    -- If there is one shard, this query finds its lane, which saves a call.
     SELECT coalesce((SELECT m.enqueue_shards FROM awa.queue_meta m WHERE m.queue = o.queue), 1),
            (SELECT ARRAY[l.lane_id] FROM awa.lanes l
              WHERE l.queue = o.queue AND l.priority = o.priority AND l.enqueue_shard = 0
@@ -72,42 +98,28 @@ BEGIN
         shard := awa.shard_for(shard_count, o.ordering_key);
         route := awa.route_key(o.ordering_key);
     END IF;
-    IF state = 'available' AND (shard_count > 1 OR lanes IS NULL) THEN
-        lanes := awa.lanes_to_enter(o.queue, o.priority, shard_count, shard);
-    END IF;
-
-    -- 3. Draw the positions, which are also the job IDs. Getting them from the insert with
-    -- RETURNING would cost a fifth more.
-    IF cardinality(p_args) = 1 THEN
-        job_ids := ARRAY[nextval('awa.job_positions')];
-    ELSE
-        job_ids := ARRAY(SELECT nextval('awa.job_positions')
-                           FROM generate_series(1, cardinality(p_args)));
-    END IF;
-
-    -- 4. Insert the jobs: into deferred_jobs if they run later, and otherwise into their lanes.
-    IF pg_column_size(p_args) > 1500 THEN
-        PERFORM awa.prefer_lz4();
-    END IF;
-    IF state = 'scheduled' THEN
+    IF o.run_at > p_started THEN
         INSERT INTO awa.deferred_jobs
                (job_id, created_at, run_at, priority, max_attempts, route_shard, state, queue, kind,
-                args, tags, metadata, route_key)
-        SELECT job.id, created_at, o.run_at, o.priority, o.max_attempts, shard, state, o.queue,
-               o.kind, job.args, o.tags, o.metadata, route
-          FROM (SELECT unnest(job_ids) AS id, unnest(p_args) AS args) job;
+                args, tags, metadata, unique_key, route_key)
+        SELECT unnest(p_ids), p_started, o.run_at, o.priority, o.max_attempts, shard, 'scheduled',
+               o.queue, o.kind, unnest(p_args), o.tags, o.metadata, p_recipe, route;
         RETURN;
+    END IF;
+    IF shard_count > 1 OR lanes IS NULL THEN
+        lanes := awa.lanes_to_enter(o.queue, o.priority, shard_count, coalesce(
+            shard, CASE WHEN cardinality(p_ids) = 1 THEN awa.shard_for(shard_count, NULL) END));
     END IF;
     INSERT INTO awa.ready_entries
            (lane_seq, job_id, txid, ready_at, created_at, run_at, lane_id, slot, max_attempts,
-            route_shard, kind, args, tags, metadata, route_key)
-    SELECT job.id, job.id, own_txid, created_at, created_at, o.run_at,
+            route_shard, kind, args, tags, metadata, unique_key, route_key, concurrency_key,
+            concurrency_limit)
+    SELECT job.id, job.id, p_txid, p_started, p_started, o.run_at,
            lanes[1 + (hashint8(job.id) & 2147483647) % cardinality(lanes)],
            (SELECT g.current_slot FROM awa.ring g), o.max_attempts, shard, o.kind, job.args,
-           o.tags, o.metadata, route
-      FROM (SELECT unnest(job_ids) AS id, unnest(p_args) AS args) job;
-
-    -- 5. Wake an idle worker.
+           o.tags, o.metadata, p_recipe, route, p_key,
+           CASE WHEN p_key IS NOT NULL THEN o.concurrency_limit END
+      FROM (SELECT unnest(p_ids) AS id, unnest(p_args) AS args) job;
     unused := awa.announce_jobs(o.queue);
 END $$;
 

@@ -16,24 +16,37 @@ LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET default_toast_compression = pglz 
 #variable_conflict use_column
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
-    started constant timestamptz := clock_timestamp();
-    options constant awa.job_options[]
-        := ARRAY(SELECT jsonb_populate_recordset(awa.default_options(), p_options));
-    n constant int := cardinality(options);
-    keeps_waiting constant boolean := p_options -> 0 -> 'alone' IS DISTINCT FROM 'true';
+    n constant int := jsonb_array_length(p_options);
+    keeps_waiting constant boolean := p_options #> '{0,alone}' IS DISTINCT FROM 'true';
+    single awa.job_options;
+    added record;
+    options awa.job_options[];
+    started timestamptz;
     ids bigint[];
+    unused text;
 BEGIN
-    PERFORM awa.require_read_committed();
-    IF n <> cardinality(p_args) THEN
-        RAISE EXCEPTION '% jobs have arguments, and % have options', cardinality(p_args), n
-            USING ERRCODE = '22023';
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        PERFORM awa.require_read_committed();
+    END IF;
+    IF coalesce(n, 0) <> cardinality(p_args) THEN
+        RAISE EXCEPTION '% jobs have arguments, and % have options', cardinality(p_args),
+            coalesce(n, 0) USING ERRCODE = '22023';
     END IF;
     IF pg_column_size(p_args) > 1500 THEN PERFORM awa.prefer_lz4(); END IF;
     IF n = 1 THEN
-        PERFORM awa.check_job(options[1]);
-        RETURN QUERY SELECT 1, e.* FROM awa.enqueue_one(p_args[1], options[1], keeps_waiting) e;
+        single := jsonb_populate_record(awa.default_options(), p_options -> 0);
+        unused := awa.check_job(single);
+        added := awa.enqueue_one(p_args[1], single, keeps_waiting);
+        ord := 1;
+        job_id := added.job_id;
+        outcome := added.outcome;
+        state := added.state;
+        created_at := added.created_at;
+        RETURN NEXT;
         RETURN;
     END IF;
+    started := clock_timestamp();
+    options := ARRAY(SELECT jsonb_populate_recordset(awa.default_options(), p_options));
     PERFORM awa.check_jobs(options);
     IF EXISTS (SELECT FROM unnest(options) o WHERE o.unique_opts ->> 'on_conflict' = 'replace') THEN
         RETURN QUERY SELECT * FROM awa.enqueue_each(p_args, options);

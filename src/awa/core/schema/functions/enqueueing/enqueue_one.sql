@@ -1,7 +1,8 @@
 -- Adds one job, unless it is a duplicate. Returns the same columns as awa.enqueue_many.
 -- moves: nothing -> available | scheduled; the moves of awa.replace_holder and
 --        awa.supersede_holders
--- index: unique_keys primary key, the indexes of awa.admit_new and awa.insert_jobs
+-- index: unique_keys primary key, the indexes of awa.admit_new, awa.insert_alike and
+--        awa.insert_jobs
 -- bound: one row; waits for transactions that are about to take or release the key, as any unique
 --        index does
 -- params: arguments and options, which have been checked; whether an ignored call keeps the holder
@@ -17,82 +18,81 @@ DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     started constant timestamptz := clock_timestamp();
     new_state constant text := CASE WHEN o.run_at > started THEN 'scheduled' ELSE 'available' END;
-    uniqueness constant bytea := CASE WHEN o.unique_opts IS NOT NULL THEN awa.new_recipe(
-        o.kind, p_args, o.unique_opts, coalesce(o.run_at, started), o.queue, o.metadata) END;
-    job_key constant bytea := awa.held_key(uniqueness, o.queue);
     new_id constant bigint := nextval('awa.job_positions');
     rounds_limit constant int := 100;
-    stranded_rounds_limit constant int := 5;  -- a longer lock belongs to another call
+    uniqueness bytea;
+    job_key bytea;
+    unused text;
 BEGIN
-    IF awa.is_debounced(uniqueness) THEN
-        SELECT * INTO job_id, outcome, state, created_at
-          FROM awa.enqueue_debounced(p_args, o, uniqueness);
-        RETURN;
-    END IF;
     created_at := started;
-    FOR round IN 1 .. rounds_limit LOOP
-        IF uniqueness IS NOT NULL THEN
-            job_id := awa.settle_key(
-                job_key, CASE WHEN awa.holds_key_in(uniqueness, new_state) THEN new_id END);
-        END IF;
-        IF job_id IS NULL OR job_id = new_id THEN
-            IF new_state = 'available' AND (CASE WHEN o.concurrency_key IS NULL THEN true
-                                                 ELSE awa.admit_new(new_id, o) END) THEN
-                PERFORM awa.append_job(own_txid, started, new_id, uniqueness, p_args, o);
-            ELSE
-                PERFORM awa.insert_jobs(own_txid, started, ARRAY[new_id], ARRAY[uniqueness],
-                                        ARRAY[p_args], ARRAY[o]);
-            END IF;
-            job_id := new_id; outcome := 'inserted'; state := new_state;
+    IF o.unique_opts IS NOT NULL THEN
+        uniqueness := awa.new_recipe(o.kind, p_args, o.unique_opts, coalesce(o.run_at, started),
+                                     o.queue, o.metadata);
+        IF awa.is_debounced(uniqueness) THEN
+            SELECT * INTO job_id, outcome, state, created_at
+              FROM awa.enqueue_debounced(p_args, o, uniqueness);
             RETURN;
         END IF;
-        IF o.unique_opts ->> 'on_conflict' IN ('ignore', 'replace') THEN
-            CONTINUE WHEN awa.supersede_holders(ARRAY[job_id], ARRAY[job_key], ARRAY[new_id]);
-        END IF;
-        outcome := CASE
-            WHEN o.unique_opts ->> 'on_conflict' = 'replace'
-                THEN awa.replace_holder(own_txid, job_id, job_key, p_args, o)
-            WHEN round <= stranded_rounds_limit
-                THEN awa.replace_stranded(own_txid, job_id, job_key, p_args, o) END;
-        IF coalesce(outcome, 'conflict') = 'conflict' THEN
-            outcome := CASE o.unique_opts ->> 'on_conflict' WHEN 'ignore' THEN 'ignored'
-                                                            ELSE 'conflict' END;
-        END IF;
-        IF outcome = 'ignored' AND round < rounds_limit THEN
-            -- An operation may have stopped the job since its key was read.
-            CONTINUE WHEN NOT CASE WHEN p_keeps_waiting
-                                   THEN awa.keep_waiting(ARRAY[job_id], ARRAY[job_key])
-                                   ELSE awa.hold_keys(ARRAY[job_id], ARRAY[job_key]) END;
-        END IF;
-        IF outcome <> 'again' THEN RETURN; END IF;
-        PERFORM pg_sleep(0.01);
-    END LOOP;
-    outcome := 'conflict';
+        job_key := awa.held_key(uniqueness, o.queue);
+        FOR round IN 1 .. rounds_limit LOOP
+            job_id := awa.settle_key(
+                job_key, CASE WHEN awa.holds_key_in(uniqueness, new_state) THEN new_id END);
+            EXIT WHEN job_id IS NULL OR job_id = new_id;
+            outcome := awa.resolve_duplicate(own_txid, job_id, job_key, new_id, p_args, o, round);
+            IF outcome = 'ignored' AND round < rounds_limit THEN
+                -- An operation may have stopped the job since its key was read.
+                CONTINUE WHEN NOT CASE WHEN p_keeps_waiting
+                                       THEN awa.keep_waiting(ARRAY[job_id], ARRAY[job_key])
+                                       ELSE awa.hold_keys(ARRAY[job_id], ARRAY[job_key]) END;
+            END IF;
+            IF outcome <> 'again' THEN RETURN; END IF;
+            IF round = rounds_limit THEN
+                outcome := 'conflict';
+                RETURN;
+            END IF;
+        END LOOP;
+    END IF;
+    IF (CASE WHEN o.concurrency_key IS NULL THEN true
+             WHEN new_state = 'available' THEN awa.admit_new(new_id, o) END) THEN
+        unused := awa.insert_alike(own_txid, started, ARRAY[new_id], ARRAY[p_args], o, uniqueness,
+                                   o.concurrency_key);
+    ELSE
+        unused := awa.insert_jobs(own_txid, started, ARRAY[new_id], ARRAY[uniqueness],
+                                  ARRAY[p_args], ARRAY[o]);
+    END IF;
+    job_id := new_id;
+    outcome := 'inserted';
+    state := new_state;
 END $$;
 
--- Writes a new job that waits for nothing into its lane, and wakes an idle worker.
--- moves: nothing -> available
--- index: appends to ready_entries
--- params: as awa.insert_jobs, for one job, which has a permit if it has a concurrency key
-CREATE OR REPLACE FUNCTION awa.append_job(
-    p_txid xid8, p_started timestamptz, p_id bigint, p_recipe bytea, p_args json, o awa.job_options)
-RETURNS void
+-- Applies a duplicate's on_conflict to the job that holds its key. Returns ignored, replaced,
+-- conflict, or again if the caller has to take the key again.
+-- moves: the moves of awa.replace_holder and awa.supersede_holders
+-- bound: one job; waits 10 ms for a job that is locked
+-- params: the transaction id; the holder and its key; the duplicate's id, arguments and options;
+--         the number of the caller's try
+CREATE OR REPLACE FUNCTION awa.resolve_duplicate(
+    p_txid xid8, p_holder bigint, p_key bytea, p_job bigint, p_args json, o awa.job_options,
+    p_round int) RETURNS text
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    shards constant int := (SELECT m.enqueue_shards FROM awa.queue_meta m WHERE m.queue = o.queue);
-    shard constant int := awa.shard_for(coalesce(shards, 1), o.ordering_key);
-    lane constant int := awa.lane_for(o.queue, o.priority, shard);
+    stranded_rounds_limit constant int := 5;  -- a longer lock belongs to another call
+    on_conflict constant text := o.unique_opts ->> 'on_conflict';
+    outcome text;
 BEGIN
-    INSERT INTO awa.ready_entries
-           (lane_seq, job_id, txid, ready_at, created_at, run_at, lane_id, slot, max_attempts,
-            route_shard, kind, args, tags, metadata, unique_key, route_key, concurrency_key,
-            concurrency_limit)
-    VALUES (p_id, p_id, p_txid, p_started, p_started, o.run_at, lane,
-            (SELECT g.current_slot FROM awa.ring g), o.max_attempts,
-            CASE WHEN o.ordering_key IS NOT NULL THEN shard END, o.kind, p_args, o.tags, o.metadata,
-            p_recipe, awa.route_key(o.ordering_key), o.concurrency_key,
-            CASE WHEN o.concurrency_key IS NOT NULL THEN o.concurrency_limit END);
-    PERFORM awa.announce_jobs(o.queue);
+    IF on_conflict IN ('ignore', 'replace') THEN
+        IF awa.supersede_holders(ARRAY[p_holder], ARRAY[p_key], ARRAY[p_job]) THEN
+            RETURN 'again';
+        END IF;
+    END IF;
+    IF on_conflict = 'replace' THEN
+        outcome := awa.replace_holder(p_txid, p_holder, p_key, p_args, o);
+    ELSIF p_round <= stranded_rounds_limit THEN
+        outcome := awa.replace_stranded(p_txid, p_holder, p_key, p_args, o);
+    END IF;
+    IF outcome = 'again' THEN PERFORM pg_sleep(0.01); END IF;
+    IF outcome <> 'conflict' THEN RETURN outcome; END IF;
+    RETURN CASE on_conflict WHEN 'ignore' THEN 'ignored' ELSE 'conflict' END;
 END $$;
 
 -- Takes a unique key for a job if it is free, and returns the job that holds it now. With a null

@@ -13,106 +13,124 @@ LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     started constant timestamptz := clock_timestamp();
-    batch record;
+    batch constant record := awa.identify_set(p_args, p_options, started);
     taken record;
-    ignored record;
+    conflicts int[];  -- indexes of the jobs
 BEGIN
-    SELECT array_agg(k.id ORDER BY k.ord) AS ids,
-           array_agg(k.uniqueness ORDER BY k.ord) AS uniqueness_list,
-           array_agg(awa.held_key(k.uniqueness, k.queue) ORDER BY k.ord) AS keys,
-           array_agg(CASE WHEN k.run_at > started THEN 'scheduled' ELSE 'available' END
-                     ORDER BY k.ord) AS states INTO batch
-      FROM (SELECT u.ordinality AS ord, u.queue, u.run_at, nextval('awa.job_positions') AS id,
-                   CASE WHEN u.unique_opts IS NOT NULL
-                        THEN awa.new_recipe(u.kind, u.args, u.unique_opts,
-                                            coalesce(u.run_at, started), u.queue, u.metadata)
-                   END AS uniqueness
-              FROM ROWS FROM (unnest(p_args), unnest(p_options)) WITH ORDINALITY AS u(args)) k;
     FOR round IN 1 .. 100 LOOP
-        taken := awa.take_keys_of_set(batch.ids, batch.uniqueness_list, batch.keys, batch.states);
-        SELECT array_agg(k.holder) FILTER (WHERE k.is_ignored) AS holders,
-               array_agg(k.key) FILTER (WHERE k.is_ignored) AS keys,
-               array_agg(k.first_id) FILTER (WHERE k.is_ignored) AS ids,
-               bool_or(k.is_rejected) AS has_conflict INTO ignored
-          FROM (SELECT t.key, t.holder, min(u.id) AS first_id,
-                       bool_and(t.holder <> u.id)
-                           AND bool_or(u.unique_opts ->> 'on_conflict' = 'ignore') AS is_ignored,
-                       bool_or(t.holder <> u.id AND u.unique_opts ->> 'on_conflict'
-                                                    IS DISTINCT FROM 'ignore') AS is_rejected
-                  FROM unnest(taken.keys, taken.holders) t(key, holder)
-                  -- A full join is never a nested loop.
-                  FULL JOIN ROWS FROM (unnest(batch.ids), unnest(batch.keys), unnest(p_options))
-                       AS u(id, key) ON u.key = t.key
-                 GROUP BY t.key, t.holder) k;
-        EXIT WHEN ignored.holders IS NULL;
-        IF NOT ignored.has_conflict THEN  -- otherwise, the set adds no job in a holder's place
-            CONTINUE WHEN awa.supersede_holders(ignored.holders, ignored.keys, ignored.ids);
-        END IF;
-        EXIT WHEN CASE WHEN p_keeps_waiting THEN awa.keep_waiting(ignored.holders, ignored.keys)
-                       ELSE awa.hold_keys(ignored.holders, ignored.keys) END;
+        taken := awa.take_keys_of_set(batch.ids, batch.recipes, batch.keys, batch.states);
+        conflicts := ARRAY(
+            SELECT job.ordinality
+              FROM ROWS FROM (unnest(taken.holders), unnest(p_options)) WITH ORDINALITY job(holder)
+             WHERE job.holder IS NOT NULL
+               AND job.unique_opts ->> 'on_conflict' IS DISTINCT FROM 'ignore' ORDER BY 1);
+        EXIT WHEN awa.merge_ignored(batch.ids, batch.keys, taken.existing, p_options,
+                                    conflicts <> '{}', p_keeps_waiting);
     END LOOP;
-    IF EXISTS (SELECT FROM awa.stranded_holders(
-                   ARRAY(SELECT unnest(taken.holders) EXCEPT SELECT unnest(batch.ids)))) THEN
+    IF EXISTS (SELECT FROM awa.stranded_holders(array_remove(taken.existing, NULL))) THEN
         -- Other transactions still wait for the deleted keys, so their order doesn't change.
-        DELETE FROM awa.unique_keys k USING unnest(taken.keys, taken.holders) t(key, holder)
-         WHERE k.key = t.key AND k.job_id = t.holder AND t.holder = ANY (batch.ids);
+        PERFORM awa.release_keys(batch.ids, batch.recipes, batch.queues);
         RETURN QUERY SELECT * FROM awa.enqueue_each(p_args, p_options);
-        RETURN;
+    ELSIF conflicts <> '{}' THEN
+        PERFORM awa.release_keys(batch.ids, batch.recipes, batch.queues);
+        RETURN QUERY SELECT n, taken.existing[n], 'conflict', NULL::text, started
+                       FROM unnest(conflicts) n;
+    ELSE
+        PERFORM awa.insert_jobs(own_txid, started, array_agg(job.id), array_agg(job.recipe),
+                                array_agg(job.args), array_agg(job.options))
+           FROM (SELECT unnest(taken.holders) AS holder, unnest(batch.ids) AS id,
+                        unnest(batch.recipes) AS recipe, unnest(p_args) AS args,
+                        unnest(p_options) AS options) job
+          WHERE job.holder IS NULL HAVING count(*) > 0;
+        RETURN QUERY
+        SELECT job.ord::int, coalesce(job.holder, job.id),
+               CASE WHEN job.holder IS NULL THEN 'inserted' ELSE 'ignored' END,
+               CASE WHEN job.holder IS NULL THEN job.state END, started
+          FROM unnest(taken.holders, batch.ids, batch.states) WITH ORDINALITY
+               job(holder, id, state, ord);
     END IF;
-    -- Jobs whose key was taken by an earlier job, of this set or another.
-    RETURN QUERY
-    SELECT u.ordinality::int, CASE WHEN t.holder <> ALL (batch.ids) THEN t.holder END, 'conflict',
-           NULL::text, started
-      FROM ROWS FROM (unnest(batch.ids), unnest(batch.keys), unnest(p_options)) WITH ORDINALITY
-           AS u(id, key)
-      JOIN unnest(taken.keys, taken.holders) t(key, holder) ON t.key = u.key
-     WHERE t.holder <> u.id AND (t.holder < u.id OR t.holder <> ALL (batch.ids))
-       AND u.unique_opts ->> 'on_conflict' IS DISTINCT FROM 'ignore'
-     ORDER BY u.ordinality;
-    IF FOUND THEN
-        DELETE FROM awa.unique_keys k USING unnest(taken.keys, taken.holders) t(key, holder)
-         WHERE k.key = t.key AND k.job_id = t.holder AND t.holder = ANY (batch.ids);
-        RETURN;
-    END IF;
-    RETURN QUERY
-    WITH settled AS MATERIALIZED (
-        SELECT u.*, CASE WHEN t.holder < u.id OR t.holder <> ALL (batch.ids)
-                         THEN t.holder END AS holder
-          FROM (SELECT generate_subscripts(batch.ids, 1) AS ord, unnest(batch.ids) AS id,
-                       unnest(batch.uniqueness_list) AS uniqueness, unnest(batch.keys) AS key,
-                       unnest(batch.states) AS state, unnest(p_args) AS args,
-                       unnest(p_options) AS options) u
-          LEFT JOIN unnest(taken.keys, taken.holders) t(key, holder)
-            ON t.key = u.key AND t.holder <> u.id
-    ), stored AS MATERIALIZED (
-        SELECT awa.insert_jobs(own_txid, started, array_agg(s.id ORDER BY s.ord),
-                               array_agg(s.uniqueness ORDER BY s.ord),
-                               array_agg(s.args ORDER BY s.ord),
-                               array_agg(s.options ORDER BY s.ord))
-          FROM settled s WHERE s.holder IS NULL HAVING count(*) > 0
-    )
-    SELECT s.ord, coalesce(s.holder, s.id),
-           CASE WHEN s.holder IS NULL THEN 'inserted' ELSE 'ignored' END,
-           CASE WHEN s.holder IS NULL THEN s.state END, started
-      FROM settled s LEFT JOIN stored ON true ORDER BY s.ord;  -- a CTE that nothing reads isn't run
 END $$;
 
--- Gives each free key to the first job of a set that wants it. Returns the keys and their holders.
+-- Draws the ids of a set of new jobs. Returns them in the order given, with the jobs' encoded
+-- uniqueness options, keys, queues and states.
+-- index: the indexes of awa.new_recipe
+-- bound: the given rows
+CREATE OR REPLACE FUNCTION awa.identify_set(
+    p_args json[], p_options awa.job_options[], p_started timestamptz, OUT ids bigint[],
+    OUT recipes bytea[], OUT keys bytea[], OUT queues text[], OUT states text[])
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    SELECT array_agg(job.id), array_agg(job.recipe), array_agg(awa.held_key(job.recipe, job.queue)),
+           array_agg(job.queue),
+           array_agg(CASE WHEN job.run_at > p_started THEN 'scheduled' ELSE 'available' END)
+      INTO ids, recipes, keys, queues, states
+      FROM (SELECT u.queue, u.run_at, nextval('awa.job_positions') AS id,
+                   CASE WHEN u.unique_opts IS NOT NULL
+                        THEN awa.new_recipe(u.kind, u.args, u.unique_opts,
+                                            coalesce(u.run_at, p_started), u.queue, u.metadata)
+                   END AS recipe
+              FROM ROWS FROM (unnest(p_args), unnest(p_options)) WITH ORDINALITY AS u(args)
+             ORDER BY u.ordinality) job;
+END $$;
+
+-- Gives each free key to the first job of a set that wants it. Returns two arrays with an element
+-- for each job: `holders` has the earlier job whose duplicate it is, or null. `existing` has only
+-- those holders that aren't in the set.
 -- index: the indexes of awa.settle_keys
 -- bound: the given rows
 CREATE OR REPLACE FUNCTION awa.take_keys_of_set(
     p_ids bigint[], p_recipes bytea[], p_keys bytea[], p_states text[],
-    OUT keys bytea[], OUT holders bigint[])
+    OUT holders bigint[], OUT existing bigint[])
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
+    keys bytea[];
     ids bigint[];
+    settled bigint[];
 BEGIN
     SELECT array_agg(k.key ORDER BY k.key) AS keys, array_agg(k.id ORDER BY k.key) AS ids
       INTO keys, ids
       FROM (SELECT u.key, min(u.id) FILTER (WHERE awa.holds_key_in(u.uniqueness, u.state)) AS id
               FROM unnest(p_ids, p_recipes, p_keys, p_states) u(id, uniqueness, key, state)
              WHERE u.key IS NOT NULL GROUP BY u.key) k;
-    holders := awa.settle_keys(keys, ids);
+    settled := awa.settle_keys(keys, ids);
+    SELECT array_agg(CASE WHEN k.holder IS DISTINCT FROM k.id OR k.holder < job.id THEN k.holder END
+                     ORDER BY job.ord),
+           array_agg(nullif(k.holder, k.id) ORDER BY job.ord)
+      INTO holders, existing
+      FROM unnest(p_ids, p_keys) WITH ORDINALITY job(id, key, ord)
+      -- A full join is never a nested loop.
+      FULL JOIN unnest(keys, ids, settled) k(key, id, holder) ON k.key = job.key;
+END $$;
+
+-- Makes existing jobs stand for the ignored calls of a set. Returns false if one has lost its key,
+-- which the caller must then take.
+-- moves: the moves of awa.supersede_holders
+-- index: the indexes of awa.supersede_holders and awa.keep_waiting
+-- bound: the given rows
+-- params: for each job its id, key, existing holder and options; whether a job of the set
+--         conflicts; as awa.enqueue_one
+CREATE OR REPLACE FUNCTION awa.merge_ignored(
+    p_ids bigint[], p_keys bytea[], p_holders bigint[], p_options awa.job_options[],
+    p_has_conflict boolean, p_keeps_waiting boolean) RETURNS boolean
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    ignored record;
+BEGIN
+    SELECT array_agg(k.holder) AS holders, array_agg(k.key) AS keys, array_agg(k.first_id) AS ids
+      INTO ignored
+      FROM (SELECT job.key, job.holder, min(job.id) AS first_id
+              FROM ROWS FROM (unnest(p_ids), unnest(p_keys), unnest(p_holders), unnest(p_options))
+                   AS job(id, key, holder)
+             WHERE job.holder IS NOT NULL GROUP BY job.key, job.holder
+            HAVING bool_or(job.unique_opts ->> 'on_conflict' = 'ignore')) k;
+    IF ignored.holders IS NULL THEN RETURN true; END IF;
+    IF NOT p_has_conflict THEN  -- otherwise, the set adds no job in a holder's place
+        IF awa.supersede_holders(ignored.holders, ignored.keys, ignored.ids) THEN
+            RETURN false;
+        END IF;
+    END IF;
+    RETURN CASE WHEN p_keeps_waiting THEN awa.keep_waiting(ignored.holders, ignored.keys)
+                ELSE awa.hold_keys(ignored.holders, ignored.keys) END;
 END $$;
 
 -- Does the same as awa.settle_key for several keys, and returns the holders in the order given.

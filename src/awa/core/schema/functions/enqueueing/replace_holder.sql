@@ -212,11 +212,16 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.replace_stranded(
     p_txid xid8, p_holder bigint, p_key bytea, p_args json, o awa.job_options) RETURNS text
 LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    holder record;
 BEGIN
-    PERFORM FROM awa.stranded_holders(ARRAY[p_holder]) holder
-      WHERE (holder.args::text, holder.shape)
-            IS DISTINCT FROM (p_args::text, o.metadata -> '_awa_call');
+    -- With the comparison as its condition, this query would be planned again for each call.
+    SELECT * INTO holder FROM awa.stranded_holders(ARRAY[p_holder]);
     IF NOT FOUND THEN RETURN NULL; END IF;
+    IF (holder.args::text, holder.shape)
+       IS NOT DISTINCT FROM (p_args::text, o.metadata -> '_awa_call') THEN
+        RETURN NULL;
+    END IF;
     -- Seconds would count from the enqueue of the old call.
     IF jsonb_typeof(o.metadata -> '_awa_expires') = 'number' THEN
         o.metadata := awa.with_expiry(o.metadata, to_jsonb(clock_timestamp() + make_interval(

@@ -28,8 +28,9 @@ LANGUAGE sql IMMUTABLE
     RETURN get_byte(p_recipe, 1) & 32 <> 0;
 
 -- Returns the key that a job with these uniqueness options holds in this queue.
+-- STABLE like convert_to, because it would otherwise not be inlined.
 CREATE OR REPLACE FUNCTION awa.held_key(p_recipe bytea, p_queue text) RETURNS bytea
-LANGUAGE sql IMMUTABLE
+LANGUAGE sql STABLE
     RETURN CASE WHEN get_byte(p_recipe, 1) & 1 = 1
            THEN sha256(substr(p_recipe, 3, 32) || convert_to(p_queue, 'UTF8'))
                 ELSE substr(p_recipe, 3, 32) END;
@@ -90,33 +91,44 @@ CREATE OR REPLACE FUNCTION awa.unique_recipe(p_kind text, p_args json, p_opts js
 LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
     by_args constant jsonb := coalesce(p_opts -> 'by_args', to_jsonb(NOT p_opts ? 'key'));
-    period_s constant bigint := p_opts -> 'by_period';
-    states constant jsonb := coalesce(
-        p_opts -> 'by_states',
-        '["scheduled", "available", "running", "retryable", "waiting_external"]'
-        || CASE WHEN period_s IS NULL THEN '[]'::jsonb ELSE '["completed"]' END);
-    period_no constant numeric := floor(extract(epoch FROM p_at) / period_s);
-    parts jsonb := jsonb_build_array(CASE WHEN NOT p_opts ? 'key' THEN p_kind END, p_opts -> 'key',
-                                     period_s, period_no);
-    mask int;
-    flags int;
+    mask int := awa.state_bit('scheduled') | awa.state_bit('available') | awa.state_bit('running')
+                | awa.state_bit('retryable') | awa.state_bit('waiting_external');
+    flags int := CASE by_args WHEN 'true' THEN 2 WHEN 'false' THEN 0 ELSE 4 END;
+    period_s bigint;
+    period_no numeric;
+    period_end bytea := '';
+    parts jsonb;
 BEGIN
-    IF p_opts ->> 'key' ~ '^_awa_stored:[0-9a-f]{68}([0-9a-f]{16}){0,3}$' THEN
-        RETURN decode(split_part(p_opts ->> 'key', ':', 2), 'hex');
+    IF p_opts ?| '{by_queue,by_period,by_states,key,debounce}' THEN
+        IF p_opts ->> 'key' ~ '^_awa_stored:[0-9a-f]{68}([0-9a-f]{16}){0,3}$' THEN
+            RETURN decode(split_part(p_opts ->> 'key', ':', 2), 'hex');
+        END IF;
+        flags := flags + CASE WHEN p_opts -> 'by_queue' = 'true' THEN 1 ELSE 0 END
+                       + CASE WHEN p_opts ? 'by_period' THEN 8 ELSE 0 END
+                       + CASE WHEN p_opts ? 'key' THEN 16 ELSE 0 END
+                       + CASE WHEN p_opts ? 'debounce' THEN 32 ELSE 0 END;
+        IF p_opts ? 'key' THEN p_kind := NULL; END IF;
+        IF p_opts ? 'by_period' THEN
+            period_s := p_opts -> 'by_period';
+            period_no := floor(extract(epoch FROM p_at) / period_s);
+            mask := mask | awa.state_bit('completed');
+            IF isfinite(p_at) THEN
+                period_end := int8send(((period_no + 1) * period_s)::bigint);
+            END IF;
+        END IF;
+        IF p_opts ? 'by_states' THEN
+            SELECT bit_or(awa.state_bit(s)) INTO mask
+              FROM jsonb_array_elements_text(p_opts -> 'by_states') s;
+        END IF;
     END IF;
-    SELECT sum(DISTINCT awa.state_bit(s)) INTO mask FROM jsonb_array_elements_text(states) s;
-    flags := CASE WHEN p_opts -> 'by_queue' = 'true' THEN 1
-        ELSE 0 END + CASE WHEN by_args = 'true' THEN 2 ELSE 0 END
-           + CASE WHEN jsonb_typeof(by_args) = 'array' THEN 4
-               ELSE 0 END + CASE WHEN period_s IS NOT NULL THEN 8 ELSE 0 END
-           + CASE WHEN p_opts ? 'key' THEN 16 ELSE 0 END
-           + CASE WHEN p_opts ? 'debounce' THEN 32 ELSE 0 END;
-    IF by_args <> 'false' THEN parts := parts
-        || jsonb_build_array(awa.unique_args(p_args, by_args)); END IF;
+    IF by_args = 'false' THEN
+        parts := jsonb_build_array(p_kind, p_opts -> 'key', period_s, period_no);
+    ELSE
+        parts := jsonb_build_array(p_kind, p_opts -> 'key', period_s, period_no,
+                                   awa.unique_args(p_args, by_args));
+    END IF;
     RETURN set_byte(set_byte(decode('0000', 'hex'), 0, mask), 1, flags)
-        || sha256(convert_to(parts::text, 'UTF8'))
-        || CASE WHEN isfinite(p_at) AND period_s IS NOT NULL
-                THEN int8send(((period_no + 1) * period_s)::bigint) ELSE '' END;
+        || sha256(convert_to(parts::text, 'UTF8')) || period_end;
 END $$;
 
 -- Returns the arguments that the key depends on. Raises an error for a named field that they lack:
@@ -195,29 +207,33 @@ BEGIN
             USING ERRCODE = '22023',
                 HINT = 'Expected one of ' || array_to_string(fields, ', ') || '.';
     END IF;
-    wrong := CASE
-        WHEN NOT (jsonb_typeof(p_opts -> 'by_args') = 'boolean'
-                  OR awa.is_list_of_texts(p_opts -> 'by_args'))
-            THEN 'by_args must be true, false or a list of field names'
-        WHEN jsonb_typeof(p_opts -> 'by_queue') <> 'boolean' THEN 'by_queue must be true or false'
-        WHEN NOT coalesce(p_opts ->> 'by_period' ~ '^[1-9][0-9]{0,8}$'
-                          AND jsonb_typeof(p_opts -> 'by_period') = 'number',
+    IF NOT (jsonb_typeof(p_opts -> 'by_args') = 'boolean'
+            OR awa.is_list_of_texts(p_opts -> 'by_args')) THEN
+        wrong := 'by_args must be true, false or a list of field names';
+    ELSIF p_opts ->> 'on_conflict' NOT IN ('reject', 'replace', 'ignore') THEN
+        wrong := 'on_conflict must be reject, replace or ignore';
+    ELSIF p_opts ?| '{by_queue,by_period,by_states,key,debounce}' THEN
+        wrong := CASE
+            WHEN jsonb_typeof(p_opts -> 'by_queue') <> 'boolean'
+                THEN 'by_queue must be true or false'
+            WHEN NOT coalesce(p_opts ->> 'by_period' ~ '^[1-9][0-9]{0,8}$'
+                              AND jsonb_typeof(p_opts -> 'by_period') = 'number',
                               NOT p_opts ? 'by_period')
-            THEN 'by_period must be a whole number of seconds, 1 or more'
-        WHEN NOT awa.is_list_of_texts(p_opts -> 'by_states')
-          OR EXISTS (SELECT FROM jsonb_array_elements_text(p_opts -> 'by_states') s
-                      WHERE awa.state_bit(s) = 0)
-            THEN 'by_states must be a list of job states'
-        WHEN jsonb_typeof(p_opts -> 'key') <> 'string' OR length(p_opts ->> 'key') NOT BETWEEN 1
-            AND 500 THEN 'key must have 1 to 500 characters'
-        WHEN p_opts ? 'key' AND p_opts -> 'by_args' <> 'false'
-             THEN 'key replaces kind and arguments, so leave out by_args'
-        WHEN p_opts ->> 'on_conflict' NOT IN ('reject', 'replace', 'ignore')
-             THEN 'on_conflict must be reject, replace or ignore'
-        WHEN p_opts ? 'debounce'
-         AND (p_opts @@ '$.debounce.seconds > 0 && $.on_conflict == "replace"'
-              AND p_opts -> 'by_states' = '["scheduled", "available", "retryable"]') IS NOT TRUE
-             THEN 'debounce is set by a task with awa.Debounce' END;
+                THEN 'by_period must be a whole number of seconds, 1 or more'
+            WHEN NOT awa.is_list_of_texts(p_opts -> 'by_states')
+              OR EXISTS (SELECT FROM jsonb_array_elements_text(p_opts -> 'by_states') s
+                          WHERE awa.state_bit(s) = 0)
+                THEN 'by_states must be a list of job states'
+            WHEN jsonb_typeof(p_opts -> 'key') <> 'string'
+              OR length(p_opts ->> 'key') NOT BETWEEN 1 AND 500
+                THEN 'key must have 1 to 500 characters'
+            WHEN p_opts ? 'key' AND p_opts -> 'by_args' <> 'false'
+                THEN 'key replaces kind and arguments, so leave out by_args'
+            WHEN p_opts ? 'debounce'
+             AND (p_opts @@ '$.debounce.seconds > 0 && $.on_conflict == "replace"'
+                  AND p_opts -> 'by_states' = '["scheduled", "available", "retryable"]') IS NOT TRUE
+                THEN 'debounce is set by a task with awa.Debounce' END;
+    END IF;
     IF wrong IS NOT NULL THEN
         RAISE EXCEPTION 'unique_opts: %', wrong USING ERRCODE = '22023';
     END IF;

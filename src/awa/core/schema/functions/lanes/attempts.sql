@@ -74,14 +74,16 @@ END $$;
 -- another runtime or slot.
 -- moves: running -> completed
 -- index: lane_claims (lane_id, claim_no), attempt_closures (lane_id, claim_no),
---        ready_entries (lane_id, lane_seq), attempts and unique_keys primary keys
+--        ready_entries (lane_id, lane_seq), attempts and unique_keys primary keys; the indexes of
+--        awa.pass_places
 CREATE OR REPLACE FUNCTION awa.complete_one(
     p_runtime uuid, p_slot smallint, p_lane int, p_claim_no bigint, p_seq bigint) RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     is_keyed boolean;
-    holder bigint;
-    held_key bytea;  -- set if the job needs only a closure and the release of this unique key
+    job record;  -- a row if the keyed job needs only a closure and the release of its keys
+    has_keys boolean;
+    unused text;
 BEGIN
     SELECT c.keyed @> p_seq INTO is_keyed FROM awa.lane_claims c
       WHERE c.slot = p_slot AND c.lane_id = p_lane AND c.claim_no = p_claim_no
@@ -93,15 +95,19 @@ BEGIN
         PERFORM awa.pause_point('finish.after_locks');
     END IF;
     IF is_keyed THEN
-        SELECT job.job_id, awa.held_key(job.unique_key, lane.queue) INTO holder, held_key
-          FROM awa.claimed_row(p_slot, p_lane, p_seq, p_slot) job, awa.lanes lane
-         WHERE lane.lane_id = p_lane AND job.concurrency_key IS NULL AND job.parent_step IS NULL
-           AND NOT awa.is_debounced(job.unique_key)
-           AND NOT awa.holds_key_in(job.unique_key, 'completed')
-           AND NOT EXISTS (SELECT FROM awa.attempts a WHERE a.lane_seq = p_seq);
+        -- The range condition and ORDER BY force an index scan, as in awa.claimed_row.
+        SELECT entry.job_id, entry.unique_key, entry.concurrency_key INTO job
+          FROM awa.ready_entries entry
+         WHERE entry.slot = p_slot AND entry.lane_id = p_lane AND entry.parent_step IS NULL
+           AND entry.lane_seq BETWEEN p_seq AND p_seq
+           AND (awa.is_debounced(entry.unique_key)
+                OR awa.holds_key_in(entry.unique_key, 'completed')) IS NOT TRUE
+           AND NOT EXISTS (SELECT FROM awa.attempts a WHERE a.lane_seq = p_seq)
+         ORDER BY entry.lane_seq;
+        has_keys := FOUND;
     END IF;
     -- A new statement, so that it sees a closure committed before the lock was granted.
-    IF is_keyed AND held_key IS NULL THEN
+    IF NOT has_keys THEN
         PERFORM FROM awa.finish_with_outcomes(
             pg_current_xact_id(), p_runtime, ARRAY[p_lane], ARRAY[p_claim_no], ARRAY[p_seq],
             '{completed}', NULL, NULL, NULL, NULL, p_slot);
@@ -116,10 +122,18 @@ BEGIN
     IF NOT FOUND THEN
         RETURN false;
     END IF;
-    IF held_key IS NULL THEN
-        DELETE FROM awa.attempts a WHERE a.lane_seq = p_seq;
+    IF has_keys THEN
+        IF job.unique_key IS NOT NULL THEN
+            DELETE FROM awa.unique_keys k
+             WHERE k.job_id = job.job_id AND k.key = awa.held_key(
+                   job.unique_key, (SELECT l.queue FROM awa.lanes l WHERE l.lane_id = p_lane));
+        END IF;
+        IF job.concurrency_key IS NOT NULL THEN
+            unused := awa.pass_places(pg_current_xact_id(), ARRAY[job.job_id],
+                                      ARRAY[job.concurrency_key]);
+        END IF;
     ELSE
-        DELETE FROM awa.unique_keys k WHERE k.key = held_key AND k.job_id = holder;
+        DELETE FROM awa.attempts a WHERE a.lane_seq = p_seq;
     END IF;
     IF awa.is_awaited() THEN
         PERFORM awa.announce_attempts(ARRAY[p_lane], ARRAY[p_seq]);

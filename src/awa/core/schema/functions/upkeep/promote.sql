@@ -3,7 +3,8 @@
 -- index: deferred_jobs (run_at, job_id)
 -- bound: p_limit jobs, the most overdue first; locked rows are left for the next call
 CREATE OR REPLACE FUNCTION awa.promote(p_limit int, p_now timestamptz DEFAULT NULL) RETURNS int
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     due constant timestamptz := coalesce(p_now, clock_timestamp());
@@ -11,6 +12,8 @@ DECLARE
     resuming bigint[];  -- snoozed for a shutdown
     stand_ins bigint[];  -- for unique follow-ups
     queues text[];
+    queue_name text;
+    unused text;
 BEGIN
     PERFORM awa.require_read_committed();
     SELECT coalesce(array_agg(k.job_id) FILTER (WHERE NOT k.stands_in), '{}'),
@@ -28,12 +31,14 @@ BEGIN
     IF ids = '{}' THEN RETURN 0; END IF;
     PERFORM awa.pause_point('promote.after_locks');
     IF resuming IS NULL THEN
-        PERFORM awa.make_ready(own_txid, ids);
+        unused := awa.make_ready(own_txid, ids);
     ELSE
         PERFORM awa.make_ready(own_txid, ARRAY(SELECT unnest(ids) EXCEPT SELECT unnest(resuming)));
         PERFORM awa.enter_lanes(own_txid, resuming, p_resumes => true);
     END IF;
-    PERFORM awa.announce_jobs(q) FROM unnest(queues) q;
+    FOREACH queue_name IN ARRAY queues LOOP
+        unused := awa.announce_jobs(queue_name);
+    END LOOP;
     RETURN cardinality(ids);
 END $$;
 
@@ -51,7 +56,10 @@ CREATE OR REPLACE FUNCTION awa.make_ready(p_txid xid8, p_ids bigint[],
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     delayed constant bigint[] := awa.delayed_jobs();
-    parked record;
+    parked bigint[];  -- the jobs with a concurrency key
+    parked_keys text[];
+    debounced bytea[];
+    unused text;
 BEGIN
     IF p_ids && delayed THEN
         WITH postponed AS (
@@ -60,9 +68,15 @@ BEGIN
             RETURNING d.job_id
         ) SELECT ARRAY(SELECT unnest(p_ids) EXCEPT SELECT p.job_id FROM postponed p) INTO p_ids;
     END IF;
+    parked := ARRAY(SELECT d.job_id FROM awa.deferred_jobs d
+                     WHERE d.job_id = ANY (p_ids) AND d.concurrency_key IS NOT NULL);
+    IF parked = '{}' THEN
+        unused := awa.enter_lanes(p_txid, p_ids, p_ahead);
+        RETURN;
+    END IF;
     WITH old AS MATERIALIZED (
         SELECT d.job_id, d.state, d.queue, d.unique_key, d.concurrency_key FROM awa.deferred_jobs d
-         WHERE d.job_id = ANY (p_ids) AND d.concurrency_key IS NOT NULL
+         WHERE d.job_id = ANY (parked)
     ), marked_available AS (
         UPDATE awa.deferred_jobs d SET state = 'available', deferred_at = clock_timestamp(),
                first_deferred_at = coalesce(d.first_deferred_at, d.deferred_at),
@@ -74,21 +88,19 @@ BEGIN
                                array_agg('available'::text))
           FROM old o WHERE o.unique_key IS NOT NULL HAVING count(*) > 0
     )
-    SELECT array_agg(o.job_id) AS ids, array_agg(o.concurrency_key) AS keys,
+    SELECT array_agg(o.concurrency_key),
            array_agg(awa.held_key(o.unique_key, o.queue))
-               FILTER (WHERE awa.is_debounced(o.unique_key)) AS debounced INTO parked
+               FILTER (WHERE awa.is_debounced(o.unique_key)) INTO parked_keys, debounced
       FROM old o LEFT JOIN keys ON true;  -- PostgreSQL doesn't run a CTE that nothing reads
-    IF parked.ids IS NULL THEN
-        PERFORM awa.enter_lanes(p_txid, p_ids, p_ahead);
-    ELSE
-        PERFORM awa.enter_lanes(p_txid, ARRAY(SELECT unnest(p_ids) EXCEPT
-                                                     SELECT unnest(parked.ids)), p_ahead);
-        IF parked.debounced IS NOT NULL THEN
-            PERFORM awa.cancel_superseded(parked.debounced);
-        END IF;
-        PERFORM awa.keep_permits(p_txid, parked.ids);
-        PERFORM awa.admit(p_txid, parked.keys);
+    IF cardinality(parked) < cardinality(p_ids) THEN
+        PERFORM awa.enter_lanes(p_txid, ARRAY(SELECT unnest(p_ids) EXCEPT SELECT unnest(parked)),
+                                p_ahead);
     END IF;
+    IF debounced IS NOT NULL THEN
+        PERFORM awa.cancel_superseded(debounced);
+    END IF;
+    PERFORM awa.keep_permits(p_txid, parked);
+    PERFORM awa.admit(p_txid, parked_keys);
 END $$;
 
 -- Puts deferred jobs into their lanes, without checking concurrency keys.
