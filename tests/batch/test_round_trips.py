@@ -8,10 +8,11 @@ import psycopg
 import pytest
 
 import awa
+from awa.batch.preview.preview import preview_request
 from awa.batch.request.plan import ParsedOperation
 from awa.batch.request.records import read as batch
 from awa.batch.run.runner import Runner
-from awa.batch.submit.submit import submit
+from awa.batch.submit.submit import submit, submit_request
 from tests.batch.kit import Conn, add_jobs, operate, value
 
 
@@ -55,6 +56,20 @@ async def test_scan_reads_many_queues_with_one_statement_per_phase(
     assert done["processed"] == 90
     assert sum("run/scan_lanes" in message for message in sent) <= 4
     assert await value(conn, "SELECT errors -> 0 ->> 'error' FROM awa.jobs") == reason
+
+
+async def test_previewed_move_shares_its_compiled_filter_and_takes_few_statements(
+    conn: Conn, sent: list[str]
+) -> None:
+    await add_jobs(conn, 3)
+    request = ParsedOperation.parse("move_queue", {"kind": "work"}, {"queue": "new"})
+    sent.clear()
+    token = (await preview_request(conn, request))["plan_token"]
+    confirmed = request.with_options({"plan_token": token})
+    await submit_request(conn, confirmed, with_advice=False)
+    assert next(at for at, text in enumerate(sent, 1) if "submit/confirm_jobs" in text) <= 23
+    assert confirmed.predicate is request.predicate
+    assert request.with_filter(awa.JobFilter(kind="other")).predicate.params == {"f_kind": "other"}
 
 
 async def test_submission_wakes_the_runner_without_a_round_of_the_leader(

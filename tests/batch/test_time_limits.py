@@ -118,11 +118,13 @@ async def each_state(world):
 
 @pytest.fixture
 def nothing_is_quick(monkeypatch):
-    if_quick = time_limits.rows_if_quick
+    if_quick = time_limits.each_if_quick
     monkeypatch.setattr(
         left_out,
-        "rows_if_quick",
-        lambda conn, _: if_quick(conn, partial(run.rows_of, conn, CANCELLED, {})),
+        "each_if_quick",
+        lambda conn, reads: if_quick(
+            conn, [partial(run.rows_of, conn, CANCELLED, {})] * len(reads)
+        ),
     )
 
 
@@ -190,6 +192,15 @@ async def test_unfinished_check_of_a_name_says_so(conn, monkeypatch, statement, 
     expire(monkeypatch, f"advising/{statement}")
     (remark,) = await remarks.about(conn, job_filter, spec)
     assert "took too long" in remark
+
+
+async def test_slow_read_keeps_the_results_of_the_other_quick_reads(conn):
+    slow = partial(run.rows_of, conn, CANCELLED, {})
+    limit = partial(run.rows_of, conn, "SHOW statement_timeout")
+    limited = [{"statement_timeout": "1h"}]
+    results = await time_limits.each_if_quick(conn, [limit, slow, limit], 3_600_000)
+    assert results == [limited, None, limited]
+    assert await value(conn, "SHOW statement_timeout") == "0"
 
 
 async def test_unfinished_checks_call_no_queue_new_and_no_argument_unknown(conn, monkeypatch):

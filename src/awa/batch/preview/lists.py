@@ -11,6 +11,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.fleet.gather import gather
 from awa.core.query.advising import listed_jobs, misspelt, near_matches
+from awa.core.query.advising.near_matches import ResolvedFilter
 from awa.core.query.filter import JobFilter
 from awa.core.query.paths import METADATA_FIELDS
 from awa.core.warning_codes import Code, coded
@@ -39,27 +40,26 @@ async def preview_and_check_list(
 
 
 async def filter_to_submit(
-    target: Target, filter: Any, options: Mapping[str, Any]
-) -> tuple[Any, list[str]]:
+    target: Target, job_filter: JobFilter, options: Mapping[str, Any]
+) -> ResolvedFilter:
     """Return the filter to store, and remarks. Raises ValidationError as a preview does."""
-    if not _has_terms_to_resolve(filter):
-        return filter, []
+    if not _has_terms_to_resolve(job_filter):
+        return ResolvedFilter(job_filter)
     key = options.get("idempotency_key")
     is_checked = options.get("plan_token") is not None
     if key is not None and not is_checked:  # the first request may have changed the values
         earlier = await gather(target, lambda _, conn: submitted_with(conn, key))
         is_checked = any(earlier.results.values())
     check = near_matches.settle if is_checked else near_matches.for_change
-    settled = await check(target, JobFilter.parse(filter))
+    settled = await check(target, job_filter)
     if not is_checked:
         await misspelt.refuse(target, settled.filter)
-    return settled.filter, settled.remarks
+    return settled
 
 
-def _has_terms_to_resolve(filter: Any) -> bool:
-    fields = filter.given() if isinstance(filter, JobFilter) else filter
+def _has_terms_to_resolve(job_filter: JobFilter) -> bool:
     names = {"args_in", "near_matches", "operation_id", "exclude", "tags_none", *METADATA_FIELDS}
-    return isinstance(fields, Mapping) and not names.isdisjoint(fields)
+    return not names.isdisjoint(job_filter.given())
 
 
 async def expand_stored_lists(conn: Connection, stored: Row) -> Row:

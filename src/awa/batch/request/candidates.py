@@ -12,14 +12,14 @@ from awa.batch.kinds.base import Kind
 from awa.batch.kinds.effects import CIRCUMSTANCES
 from awa.batch.kinds.sources import JobSource
 from awa.batch.request.consequences.change import Change
-from awa.batch.request.plan import Count
+from awa.batch.request.plan import Count, ParsedOperation
 from awa.core.db import run
 from awa.core.db.errors import sqlstate
 from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError, TooSlow
-from awa.core.query.filter import JobFilter, is_by_id
+from awa.core.query.filter import JobFilter
 from awa.core.query.finding import suspects
-from awa.core.query.sql import compile_filter
+from awa.core.query.sql import Predicate, compile_selection
 from awa.core.query.ties import COLUMNS
 from awa.core.states import JobState
 
@@ -121,9 +121,10 @@ class Candidates:
             ) from error
 
 
-def candidates(spec: Kind, job_filter: JobFilter) -> Candidates:
+def candidates(operation: ParsedOperation) -> Candidates:
     """Return the jobs that an operation would list."""
-    matches = matching(spec, job_filter)
+    spec, job_filter = operation.spec, operation.filter
+    matches = matching(spec, job_filter, operation.predicate)
     if spec.jobs.comparison is None:
         return matches
     jobs = spec.jobs.compared(matches.jobs, unless_skipped(Change(spec, job_filter), matches.where))
@@ -148,9 +149,9 @@ def values_after(change: Change, more: Iterable[str] = ()) -> sql.Composable:
     return _new_args().join(map(sql.SQL, ", ".join(columns).split("{new_args}")))
 
 
-def matching(spec: Kind, job_filter: JobFilter) -> Candidates:
-    """Return the eligible jobs that match the operation's filter."""
-    jobs = in_source(spec.jobs, job_filter)
+def matching(spec: Kind, job_filter: JobFilter, predicate: Predicate | None = None) -> Candidates:
+    """Return the eligible jobs that match a filter. `predicate` is its compiled form."""
+    jobs = in_source(spec.jobs, job_filter, predicate)
     return replace(
         jobs,
         unchanged=run.statement(f"kinds/unchanged_{spec.sql}").format(new_args=_new_args())
@@ -163,14 +164,11 @@ def matching(spec: Kind, job_filter: JobFilter) -> Candidates:
     )
 
 
-def in_source(source: JobSource, job_filter: JobFilter) -> Candidates:
+def in_source(
+    source: JobSource, job_filter: JobFilter, predicate: Predicate | None = None
+) -> Candidates:
     """Return the jobs of a source that match a filter, whatever is to change about them."""
-    predicate = compile_filter(
-        job_filter,
-        whole_rows=True,
-        reads_all=not is_by_id(job_filter),
-        reads_few=job_filter.operation_id is not None,
-    )
+    predicate = predicate or compile_selection(job_filter)
     return Candidates(
         jobs=suspects.relation_for(job_filter, by_id=source.by_id, by_walk=source.by_walk),
         where=predicate.sql,

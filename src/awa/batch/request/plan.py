@@ -11,10 +11,11 @@ import hmac
 import json
 import secrets
 import zlib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
+from functools import cache, partial
 from typing import Any, ClassVar, Final, Self
 from uuid import UUID
 
@@ -33,7 +34,7 @@ from awa.core.fleet.gather import Databases, as_databases, as_only, is_fleet, na
 from awa.core.query.filter import JobFilter
 from awa.core.query.paths import PATH_FIELDS
 from awa.core.query.redaction.marks import refuse_marks
-from awa.core.settings import PlanLimits
+from awa.core.query.sql import Predicate, compile_selection
 from awa.core.states import WAITING_STATES, JobState
 from awa.toolkit.fleet import Target
 
@@ -88,6 +89,14 @@ class Bound:
     counted_at: datetime | None = None
     """When the preview read the jobs. It didn't count those that were in an attempt."""
 
+    def including(self, other: Bound) -> Bound:
+        """Return this bound, widened so that the jobs of another aren't later arrivals."""
+        return replace(
+            self,
+            last_id=max(filter(None, [self.last_id, other.last_id]), default=other.last_id),
+            last_at=max(filter(None, [self.last_at, other.last_at]), default=None),
+        )
+
 
 @dataclass(frozen=True, slots=True)
 class PlanSubject:
@@ -110,6 +119,21 @@ class ParsedOperation:
     stored_filter: JobFilter | None = None
     """The filter that a continuation keeps, if `filter` is wider."""
     options: Options = field(default_factory=lambda: operation_options.DEFAULTS)
+    _compiled: tuple[JobFilter, Callable[[], Predicate]] | None = field(
+        default=None, repr=False, compare=False
+    )
+
+    def __post_init__(self) -> None:
+        # Copies with the same filter share its compilation.
+        if self._compiled is None or self._compiled[0] is not self.filter:
+            compiled = (self.filter, cache(partial(compile_selection, self.filter)))
+            object.__setattr__(self, "_compiled", compiled)
+
+    @property
+    def predicate(self) -> Predicate:
+        """The filter as SQL. It is compiled at the first use, when its lists are settled."""
+        assert self._compiled is not None
+        return self._compiled[1]()
 
     @classmethod
     def parse(cls, op_kind: object, filter: Any, spec: object) -> Self:
@@ -347,46 +371,21 @@ def _invalid_token(why: str) -> ValidationError:
     )
 
 
-async def make(
-    conn: Connection, subject: PlanSubject, count: Count, bound: Bound, limits: PlanLimits
-) -> tuple[str | None, datetime | None]:
-    """Return a token for new counts, and its expiry time.
-
-    None for a database role that can't read the key, and can't submit operations either.
-    """
-    secret_and_time = await _seal(conn)
-    if secret_and_time is None:
-        return None, None
-    secret, now = secret_and_time
-    plan = replace(Plan.make(subject, count, now, limits.minutes), bound=bound)
-    return seal(plan, secret), plan.expires_at
-
-
 async def unsealed(conn: Connection, token: object, subject: PlanSubject) -> tuple[Plan, datetime]:
     """Return the plan of a token for this subject, and the current time.
 
     Raises ValidationError with the differences. `Plan.check_fresh` checks the expiry.
     """
-    secret_and_time = await _seal(conn)
-    if secret_and_time is None:
+    (key,) = await run.rows(conn, "request/plan_secret")
+    if key["secret"] is None:
         raise DatabaseError(
             "plan tokens can't be checked, because the database role can't read awa.plan_secret; "
             "nothing was submitted",
             hint="GRANT SELECT ON awa.plan_secret to it, or submit without a plan token",
         )
-    secret, now = secret_and_time
-    plan = unseal(token, secret)
+    plan = unseal(token, key["secret"])
     plan.check_fits(subject)
-    return plan, now
-
-
-async def _seal(conn: Connection) -> tuple[bytes, datetime] | None:
-    """Return the signing key and the current time, if the role may read the key."""
-    # Check the privilege first, because an error would end the caller's transaction.
-    if not await run.value(conn, "request/plan_readable"):
-        return None
-    row = await run.row(conn, "request/plan_secret")
-    return None if row is None else (bytes(row["secret"]), row["now"])
+    return plan, key["now"]
 
 
 def fleet_token(tokens: dict[str, str]) -> str:

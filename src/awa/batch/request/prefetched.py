@@ -5,8 +5,7 @@ start when the hold ends. So an operation with a hold also changes these jobs, a
 couldn't tell them from the jobs that have started.
 """
 
-from dataclasses import dataclass, replace
-from datetime import datetime
+from dataclasses import replace
 
 from psycopg import sql
 
@@ -15,23 +14,6 @@ from awa.batch.request.plan import Bound, ParsedOperation
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.states import JobState
-
-
-@dataclass(frozen=True, slots=True)
-class Prefetched:
-    """The number of jobs that a preview announces as perhaps prefetched, and their `Bound`."""
-
-    jobs: int = 0
-    last_id: int | None = None
-    last_at: datetime | None = None
-
-    def within(self, bound: Bound) -> Bound:
-        """Return a bound that includes these jobs, so that they don't count as later arrivals."""
-        return replace(
-            bound,
-            last_id=max(filter(None, [bound.last_id, self.last_id]), default=bound.last_id),
-            last_at=max(filter(None, [bound.last_at, self.last_at]), default=None),
-        )
 
 
 def candidates(operation: ParsedOperation, jobs: Candidates) -> Candidates | None:
@@ -50,13 +32,17 @@ def candidates(operation: ParsedOperation, jobs: Candidates) -> Candidates | Non
     return replace(jobs, jobs=claimed, params={**jobs.params, "among": jobs.among})
 
 
-async def count(conn: Connection, operation: ParsedOperation, jobs: Candidates) -> Prefetched:
-    """Count the jobs that an operation with the default hold can change besides `jobs`."""
-    claimed = candidates(operation, jobs)
-    if claimed is None or not operation.spec.holds_by_default:
-        return Prefetched()
+def announced(operation: ParsedOperation, jobs: Candidates) -> Candidates | None:
+    """Return the jobs that an operation with the default hold can change besides `jobs`."""
+    return candidates(operation, jobs) if operation.spec.holds_by_default else None
+
+
+async def count(conn: Connection, claimed: Candidates | None) -> tuple[int, Bound]:
+    """Return the number of the announced jobs, and their bound with the time after the count."""
+    if claimed is None:
+        return 0, Bound(counted_at=await run.value(conn, "db/now"))
     (row,) = await claimed.read(conn, "request/count_claimed")
-    return Prefetched(row["jobs"], row["last_id"], row["last_at"])
+    return row["jobs"], Bound(row["last_id"], row["last_at"], row["now"])
 
 
 async def handed_back(conn: Connection, announced: int, claimed: str | None) -> int:

@@ -10,10 +10,11 @@ SELECT waiting.*, NULL::int AS lane_id, NULL::bigint AS lane_seq, NULL::smallint
 
 
 -- name: count_claimed
--- Counts the matching jobs, and returns their bound as preview/counting does.
+-- Counts the matching jobs, and returns their bound as preview/counting does, and the time.
 -- bound: reads {jobs}
 -- params: the parameters of the filter
-SELECT count(*) AS jobs, max(j.id) AS last_id, max({since}) AS last_at
+SELECT count(*) AS jobs, max(j.id) AS last_id, max({since}) AS last_at,
+       clock_timestamp() AS now
   FROM {jobs} j WHERE {filter}
 
 

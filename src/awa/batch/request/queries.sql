@@ -1,11 +1,6 @@
--- name: plan_readable
--- Returns whether this role may read the key that signs plan tokens.
-SELECT has_table_privilege('awa.plan_secret', 'SELECT') AS readable
-
-
 -- name: plan_secret
--- Returns the key that signs plan tokens, and the database's time.
-SELECT secret, clock_timestamp() AS now FROM awa.plan_secret
+-- Returns the key that signs plan tokens (null: the role can't read it), and the database's time.
+SELECT awa.plan_key() AS secret, clock_timestamp() AS now
 
 
 -- name: preview_counts

@@ -10,7 +10,7 @@ the current phase and a position in it. A page *walks* rows, and *lists* the mat
 Jobs may move during the scan. A waiting job may be in `deferred_jobs` (`deferred`), and then passes
 through three places of its lane: not yet reached by claims (`window`), late (`late`), and pending
 (`owed`). The scan visits them in this order, so no job escapes. `window` also lists the jobs that
-are pending already, such as a held flood. So if it meets no late job, `owed` has nothing to read.
+are pending already, such as a held flood. So if it meets no late job, the other two are skipped.
 Jobs that enter a lane during the scan belong to transactions that `seen` doesn't show; the next
 phase, `since`, finds them.
 
@@ -245,7 +245,7 @@ class Scan:
                 )
             case phase if phase in PLACES:
                 return await self._in_id_order("run/scan_places", cursor, rows)
-            case "owed" if cursor.get("is_whole"):
+            case "late" | "owed" if cursor.get("is_whole"):
                 return ScannedPage(0, 0, None)
             case _:  # window, late, owed and since
                 return await self._lanes(cursor, rows)

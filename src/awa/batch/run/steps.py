@@ -135,7 +135,7 @@ async def rivalry(conn: Connection, operation: BatchOperation) -> str | None:
         return None
     try:
         parsed = ParsedOperation.of(operation)
-        jobs = candidates(parsed.spec, parsed.filter)
+        jobs = candidates(parsed)
         await rivals.refuse(
             conn, parsed, jobs, operation.priority, submitted_at=operation.submitted_at
         )
@@ -164,7 +164,7 @@ async def begin(conn: Connection, operation: BatchOperation, context: StepContex
         await queue_limits.check(conn, parsed.spec, parsed.filter)
         await compared_keys.check(conn, parsed.spec, parsed.filter)
         if operation.cursor.get("checks_order"):
-            await ordering_keys.check(conn, parsed, candidates(parsed.spec, parsed.filter))
+            await ordering_keys.check(conn, parsed, candidates(parsed))
     except ValidationError as problem:
         await context.fail(conn, operation, f"{problem.message}; {problem.hint}")
         return
@@ -194,7 +194,7 @@ async def _needs_approval_now(
     """Apply the approval policy to an operation that SQL has submitted, or whose jobs have changed
     while it waited: they have more children, or are nearer to their expiry.
     """
-    jobs = candidates(parsed.spec, parsed.filter)
+    jobs = candidates(parsed)
     subject = parsed.subject
     counted_jobs = operation.approval["jobs"]
     counted_descendants = operation.approval.get("descendants", 0)

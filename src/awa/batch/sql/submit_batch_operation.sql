@@ -114,3 +114,11 @@ BEGIN
             HINT = 'Pass a filter, or confirm with allow_all => true that you mean every job.';
     END IF;
 END $$;
+
+-- Returns the key that signs plan tokens, or null for a role that may not read it.
+CREATE OR REPLACE FUNCTION awa.plan_key() RETURNS bytea
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF NOT has_table_privilege('awa.plan_secret', 'SELECT') THEN RETURN NULL; END IF;
+    RETURN (SELECT secret FROM awa.plan_secret);
+END $$;

@@ -91,7 +91,7 @@ async def _check_role(conn: Connection) -> None:
 async def _jobs(conn: Connection, operation: BatchOperation) -> tuple[PlanSubject, Candidates]:
     if operation.undo_of is None:
         parsed = ParsedOperation.of(operation)
-        return parsed.subject, candidates(parsed.spec, parsed.filter)
+        return parsed.subject, candidates(parsed)
     undos = await undos_of(conn, operation.undo_of)
     target = UndoTarget(await read.get(conn, operation.undo_of), undos)
     return target.subject, await target.candidates(conn)

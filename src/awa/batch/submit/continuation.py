@@ -113,7 +113,7 @@ class Continuation:
         repeated = key is not None and await read.submitted_with(conn, key)
         parsed, ids = await self._remaining(conn, check=not repeated)
         request = replace(parsed, options=options)
-        jobs = candidates(parsed.spec, parsed.filter).only(ids)
+        jobs = candidates(parsed).only(ids)
         chain = {"continues": self.operation["id"], "first_operation": self.first_id}
         return Submission(request, jobs, chain, await self._approval_reason(conn))
 

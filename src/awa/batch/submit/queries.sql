@@ -22,13 +22,13 @@ SELECT id, idempotency_key FROM awa.batch_operations WHERE idempotency_key = ANY
 --         max_rows_per_second, idempotency_key, not_before, max_jobs, undo_of, trial (null: none);
 --         hold_jobs (null: the kind decides); overtakes (ids); continues and first_operation (null:
 --         it is no continuation); new_id and submitted_at, which the parts of a fleet's operation
---         share (or null)
+--         share (or null); previewed, unchecked and previewed_at (null: it has no preview)
 -- Returns no row if the id or the idempotency key was used before.
 WITH submitted AS (
     INSERT INTO awa.batch_operations
            (op_kind, filter, spec, submitted_by, reason, priority, max_rows_per_second,
             idempotency_key, not_before, max_jobs, undo_of, hold_jobs, hold_is_default, trial,
-            continues, first_operation, id, submitted_at)
+            continues, first_operation, id, submitted_at, previewed, unchecked, previewed_at)
     VALUES (%(op_kind)s, %(filter)s, %(spec)s, coalesce(%(actor)s::text, session_user), %(reason)s,
             %(priority)s,
             %(max_rows_per_second)s, %(idempotency_key)s, %(not_before)s, %(max_jobs)s, %(undo_of)s,
@@ -37,7 +37,8 @@ WITH submitted AS (
             %(hold_jobs)s::boolean IS NULL,
             %(trial)s::jsonb, %(continues)s, %(first_operation)s,
             coalesce(%(new_id)s::uuid, gen_random_uuid()),
-            coalesce(%(submitted_at)s::timestamptz, clock_timestamp()))
+            coalesce(%(submitted_at)s::timestamptz, clock_timestamp()),
+            %(previewed)s, nullif(%(unchecked)s::bigint, 0), %(previewed_at)s)
     ON CONFLICT DO NOTHING
     RETURNING id, submitted_by, reason, hold_jobs
 ), noted AS (
@@ -47,7 +48,7 @@ WITH submitted AS (
     INSERT INTO awa.overtaken_operations (operation_id, overtaken_id)
     SELECT DISTINCT id, unnest(%(overtakes)s::uuid[]) FROM submitted
 )
-SELECT id, hold_jobs FROM submitted
+SELECT id, hold_jobs, EXISTS (SELECT FROM awa.approval_policy()) AS has_policy FROM submitted
 
 
 -- name: confirm_jobs
@@ -86,7 +87,9 @@ SELECT CASE WHEN grouping(p.queue) = 0 THEN 'queue' WHEN grouping(p.kind) = 0 TH
        coalesce(sum(p.noop), 0)::bigint AS noop,
        coalesce(sum(p.jobs) FILTER (WHERE p.has_run), 0)::bigint AS jobs_run,
        coalesce(sum(p.noop) FILTER (WHERE p.has_run), 0)::bigint AS noop_run,
-       ({claimed})::text AS claimed
+       ({claimed})::text AS claimed,
+       EXISTS (SELECT FROM awa.rules hold WHERE hold.id = %(operation)s
+                  AND hold.begins_at IS NOT NULL) AS has_provisional_hold
   FROM parts p
  WHERE NOT p.is_later
  GROUP BY GROUPING SETS ((), (p.queue), (p.kind), (p.state))
@@ -142,14 +145,6 @@ SELECT o.id, %(databases)s::text[], %(left_out)s::text[], %(max_jobs)s::bigint
   FROM awa.batch_operations o WHERE o.id = %(id)s
 ON CONFLICT (operation_id)
 DO UPDATE SET databases = excluded.databases, left_out = excluded.left_out
-
-
--- name: note_previewed
--- Records the counts and the time of an operation's preview.
--- params: id, jobs, unchecked, at
-UPDATE awa.batch_operations
-   SET previewed = %(jobs)s, unchecked = nullif(%(unchecked)s, 0), previewed_at = %(at)s
- WHERE id = %(id)s
 
 
 -- name: announce_skips

@@ -9,7 +9,7 @@ A request for an approval stores its jobs, too. However long the operation then 
 leaves out every other job, and counts it in `arrived_later`.
 """
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import asdict, dataclass, field, replace
 from functools import cached_property, partial
@@ -52,7 +52,7 @@ async def submission_of(conn: Connection, request: ParsedOperation) -> Submissio
         await run.value(conn, "awa.json_predicate", {"text": predicate})
     await queue_limits.check(conn, request.spec, request.filter)
     await compared_keys.check(conn, request.spec, request.filter)
-    return Submission(request, candidates(request.spec, request.filter))
+    return Submission(request, candidates(request))
 
 
 @dataclass(frozen=True)
@@ -133,52 +133,45 @@ class Submission:
         )
 
     async def record(
-        self, conn: Connection, plan_token: str | None, why: str | None = None
+        self,
+        conn: Connection,
+        plan_token: str | None,
+        why: str | None = None,
+        *,
+        is_checked: bool = False,
     ) -> UUID | None:
         """Record the operation and return its id, or None if its idempotency key was used before.
 
-        Under an approval policy, its jobs are counted. With `why`, it needs an approval anyway.
+        Under an approval policy, its jobs are counted in the same transaction. With `why`, it needs
+        an approval anyway. `is_checked` is for a fleet, whose first round has made the checks.
         """
-        await self.refuse_harm(conn)
-        return await self._under_policy(conn, partial(self.insert, plan_token=plan_token), why)
-
-    async def record_part(
-        self, conn: Connection, plan_token: str | None, why: str | None
-    ) -> UUID | None:
-        """As `record`, for a fleet whose databases have all checked their plans a moment ago."""
-        insert = partial(self.insert, plan_token=plan_token, is_checked=True)
-        return await self._under_policy(conn, insert, why)
-
-    async def _under_policy(
-        self,
-        conn: Connection,
-        insert: Callable[[Connection], Awaitable[Recorded | None]],
-        why: str | None,
-    ) -> UUID | None:
-        """Insert the operation, and decide in the same transaction whether it needs an approval."""
+        if not is_checked:
+            await self.refuse_harm(conn)
         why = why or self.why
         async with conn.transaction():
-            if why is None and await approval.policy(conn) is None:
-                recorded = await insert(conn)
-            else:
+            recorded = await self.insert(conn, plan_token, is_checked=is_checked)
+            if recorded is None:
+                return None
+            if why or recorded.has_policy:
                 async with self._reading(conn):
-                    if recorded := await insert(conn):
-                        await self._apply_policy(conn, recorded, why)
-            if recorded and recorded.holds_jobs:
-                await self._complete_hold(conn, recorded)
-        return None if recorded is None else recorded.id
+                    await self._apply_policy(conn, recorded, why)
+            if recorded.holds_jobs:
+                await self._complete_hold(conn, recorded, may_wait=bool(why or recorded.has_policy))
+        return recorded.id
 
     async def _apply_policy(self, conn: Connection, recorded: Recorded, why: str | None) -> None:
         jobs = await self.candidates.narrowed(conn)
         why = why or await self._reason_with_others(conn, recorded)
         await apply_policy(conn, recorded.id, self.subject, jobs, stored=recorded.counts, why=why)
 
-    async def _complete_hold(self, conn: Connection, recorded: Recorded) -> None:
+    async def _complete_hold(self, conn: Connection, recorded: Recorded, *, may_wait: bool) -> None:
         """Confirm the jobs that workers may have prefetched, and give a hold by ids its jobs."""
-        if recorded.counts and (claimed := recorded.counts[0].get("claimed")):
+        stored = recorded.counts[0] if recorded.counts else {}
+        if claimed := stored.get("claimed"):
             params = {"operation": recorded.id, "ids": claimed}
             await run.count(conn, "submit/confirm_claimed", params)
-        await holding.at_submission(conn, recorded.id, self.subject.filter, self._max_ms)
+        if may_wait or stored.get("has_provisional_hold", True):
+            await holding.at_submission(conn, recorded.id, self.subject.filter, self._max_ms)
 
     async def _reason_with_others(self, conn: Connection, recorded: Recorded) -> str | None:
         """Return why it needs an approval, if its command submits other operations, too."""
@@ -206,7 +199,7 @@ class Submission:
         planned, now = await plan.unsealed(conn, plan_token, self.subject)
         async with self._reading(conn):
             # A repeated request returns the first operation, however much has changed since.
-            if (recorded := await self._insert_row(conn)) is None:
+            if (recorded := await self._insert_row(conn, planned)) is None:
                 return None
             if not is_checked:
                 planned.check_fresh(now)
@@ -215,10 +208,15 @@ class Submission:
                 await self._check_drift(conn, planned, counts, count)
         return replace(recorded, counts=counts)
 
-    async def _insert_row(self, conn: Connection) -> Recorded | None:
+    async def _insert_row(self, conn: Connection, planned: Plan | None = None) -> Recorded | None:
         """Return the new operation, or None if its idempotency key was used before."""
-        row = await run.row(conn, "submit/submit", self.params)
-        return None if row is None else Recorded(row["id"], row["hold_jobs"])
+        preview = {
+            "previewed": planned and planned.count.jobs,
+            "unchecked": planned and planned.count.unchecked,
+            "previewed_at": planned and (planned.bound.counted_at or planned.made_at),
+        }
+        row = await run.row(conn, "submit/submit", {**self.params, **preview})
+        return None if row is None else Recorded(row["id"], row["hold_jobs"], row["has_policy"])
 
     async def _check_drift(
         self, conn: Connection, planned: Plan, counts: list[Row], count: Count
@@ -242,14 +240,6 @@ class Submission:
     ) -> tuple[list[Row], Count]:
         """Store which jobs of its plan an operation may change, and return their counts."""
         jobs = await self.candidates.narrowed(conn)
-        previewed_at = planned.bound.counted_at or planned.made_at
-        preview = {
-            "id": recorded.id,
-            "jobs": planned.count.jobs,
-            "unchecked": planned.count.unchecked,
-            "at": previewed_at,
-        }
-        await run.count(conn, "submit/note_previewed", preview)
         counts = await self._confirm(conn, recorded, jobs, planned.bound)
         skipped = await skips.store(
             conn,
@@ -278,6 +268,7 @@ class Recorded:
 
     id: UUID
     holds_jobs: bool
+    has_policy: bool
     counts: list[Row] | None = None
 
 

@@ -81,24 +81,26 @@ async def submit_request(
     """
     databases = as_databases(target)
     options = request.options
-    job_filter, warnings = await lists.filter_to_submit(target, request.filter, options)
+    settled = await lists.filter_to_submit(target, request.filter, options)
+    job_filter, warnings = settled.filter, settled.remarks
     if job_filter != request.filter:
         request = request.with_filter(job_filter)
     refuse_empty_filter(request)
     if options["plan_token"] is None:  # otherwise its preview has checked this
         warnings += await missing_step.check(target, request)
         warnings += await unpreviewed.of_request(target, request)
+    check_names = partial(remarks.check, filter=job_filter, has_matches=settled.has_matches)
     if is_fleet(databases):
         refuse_old_ids(databases, job_filter)
         prepare = partial(submission_of, request=request)
         row = await FleetSubmission(databases, new_id(options), prepare).submit(databases, options)
         if with_advice:
-            of_names = await remarks.about(databases, job_filter, without=row["unreachable"])
+            of_names = (await check_names(databases, without=row["unreachable"])).remarks
             row = await _reported(databases, row, warnings + _not_counted(of_names, options))
         return row
     async with sole(databases) as conn:
         submission = await submission_of(conn, request)
-        of_names = await remarks.about(conn, job_filter) if with_advice else []
+        of_names = (await check_names(conn)).remarks if with_advice else []
         submitted = await submission.record(conn, options["plan_token"])
         row = await read.get(conn, submitted or await existing(conn, submission.params))
         if with_advice:
@@ -346,7 +348,7 @@ class FleetSubmission:
                     part["trial"] = Jsonb(trial.obj | share)
                 submission = replace(submission, columns={**submission.columns, **part})
                 token = parts.checked[name].plan_token
-                is_new = await submission.record_part(conn, token, parts.why)
+                is_new = await submission.record(conn, token, parts.why, is_checked=True)
                 if not is_new and submission.params["idempotency_key"]:
                     await existing(conn, submission.params)
             await run.count(conn, "submit/note_parts", {"id": self.id, **note})

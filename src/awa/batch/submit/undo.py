@@ -218,7 +218,8 @@ async def undo(
     Raises `NotFound`, `Conflict` if the operation can't be undone, and the errors of `submit`.
     """
     options = checked(options)
-    filter, warnings = await lists.filter_to_submit(target, filter, options)
+    settled = await lists.filter_to_submit(target, JobFilter.parse(filter), options)
+    filter, warnings = settled.filter, settled.remarks
     selection: dict[str, Any] = {"filter": search_of(filter), "also_ran": also_ran}
     async with located(target, id_or_prefix) as (operation_id, databases):
         parts.refuse_old_ids(databases, filter)
@@ -293,9 +294,9 @@ async def preview_undo(
 
     `ineligible` counts the other jobs by reason. Raises the errors of `undo`, and `TooSlow`.
     """
-    filter, list_warnings = await lists.filter_to_submit(target, filter, {})
-    preview = await preview_restored(target, id_or_prefix, filter, **limits)
-    warnings = [*coded(Code.LIST, list_warnings), *preview["warnings"]]
+    settled = await lists.filter_to_submit(target, JobFilter.parse(filter), {})
+    preview = await preview_restored(target, id_or_prefix, settled.filter, **limits)
+    warnings = [*coded(Code.LIST, settled.remarks), *preview["warnings"]]
     return preview | {"warnings": worst_first(warnings)}
 
 

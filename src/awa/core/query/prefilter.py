@@ -24,12 +24,11 @@ from awa.core.query.text_hints import (
     IS_ENCODED,
     IS_PLAIN,
     MAY_BE_UNREADABLE,
+    SEARCHED_MAX_VALUES,
     TextHint,
 )
 from awa.core.query.ties import CANVAS, TIES
 
-# With more values, parsing the arguments is faster than searching their text for each.
-SEARCHED_MAX_VALUES: Final = 4
 # Each statement reads a stored list up to this length, instead of probing it for each row.
 LOADED_MAX_VALUES: Final = 10_000
 # Each dot doubles the ways to read a path of the metadata, so longer paths get no hint.

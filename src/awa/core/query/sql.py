@@ -24,8 +24,10 @@ from awa.core.query.fields import (
     OF_RELEASE,
     fields_with,
 )
-from awa.core.query.filter import COMPARING_FIELDS, JobFilter
+from awa.core.query.filter import COMPARING_FIELDS, JobFilter, is_by_id
+from awa.core.query.listed import ArgsIn
 from awa.core.query.paths import METADATA_FIELDS, NESTED, each_path, stored_path
+from awa.core.query.text_hints import SEARCHED_MAX_VALUES, TextHint
 from awa.core.query.ties import TIES, for_chunk
 from awa.core.states import JobState
 
@@ -53,6 +55,7 @@ class Predicate:
         return self.conditions.keys() <= PLACE_FIELDS
 
 
+# The place of a job is enough to evaluate these, without its row.
 PLACE_FIELDS: Final = frozenset({"ids", "queue", "queues", "priority", "state", "states"})
 
 # A deferred job that became due since the scan is available now, and still selected.
@@ -169,6 +172,16 @@ def compile_filter(
     return Predicate(joined, params, {name: FIELDS[name] for name in fields})
 
 
+def compile_selection(job_filter: JobFilter) -> Predicate:
+    """Compile a filter for the statements that read all its jobs from `suspects.relation_for`."""
+    return compile_filter(
+        job_filter,
+        whole_rows=True,
+        reads_all=not is_by_id(job_filter),
+        reads_few=job_filter.operation_id is not None,
+    )
+
+
 def _sql_of_field(name: str, *, reads_all: bool, reads_few: bool, has_keys: bool) -> str:
     """Return a field's condition in the form that suits the number of jobs that are read."""
     field = FIELDS[name]
@@ -207,6 +220,8 @@ def _conditions(
         if name == "args_in":
             text = IN_LIST.format(ARG_KEY) if "list" in value else text
             params["f_args_in_path"] = value["path"]
+            if source is None and 0 < len(value.get("values", ())) <= SEARCHED_MAX_VALUES:
+                text = f"CASE WHEN {_text_hint(value, params)} THEN {text} ELSE false END"
         texts[name] = _with_stored_values(_with_parameter(text, name), source)
         params[f"f_{name}"] = field.parameter(value) if field.parameter else value
     # Separate conditions would match a job with one error before the period, and one after it.
@@ -214,6 +229,16 @@ def _conditions(
         texts["errored_at_gte"] = _ERRORED_BETWEEN
         del texts["errored_at_lt"]
     return texts, params
+
+
+def _text_hint(args_in: ArgsIn, params: dict[str, Any]) -> str:
+    """Return a condition that rules out most jobs without parsing them, and add its parameter."""
+
+    def bind(patterns: list[str]) -> str:
+        params["f_args_in_hint"] = patterns
+        return "%(f_args_in_hint)s"
+
+    return TextHint(args_in.listed, bind).rough("j.args::text")
 
 
 def _path_conditions(name: str, value: Any, source: str | None) -> tuple[str, dict[str, Any]]:
@@ -308,6 +333,11 @@ class Split:
     def params(self) -> dict[str, Any]:
         """Return the parameters of both parts."""
         return {**self.places.params, **self.rows.params, **self.lanes}
+
+
+def compile_lanes(job_filter: JobFilter) -> Predicate:
+    """Compile the conditions of a filter on its jobs' lanes."""
+    return _compiled({name: getattr(job_filter, name) for name in LANE_FIELDS})
 
 
 def _queues(queue: str | None, queues: Sequence[str] | None) -> list[str] | None:

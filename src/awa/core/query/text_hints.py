@@ -14,6 +14,8 @@ Bind = Callable[[Any], str]
 
 # Patterns are cut, because PostgreSQL recurses for each wildcard.
 PATTERN_MAX_CHARS: Final = 100
+# With more values, parsing the arguments is faster than searching their text for each.
+SEARCHED_MAX_VALUES: Final = 4
 
 # Conditions on the arguments of a job `j`. Parsing plain ones as json raises no error, and as jsonb
 # only for a huge exponent. See awa.args_are_unchecked.

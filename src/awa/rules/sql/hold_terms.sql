@@ -15,7 +15,9 @@ LANGUAGE sql IMMUTABLE
 -- index: list_values primary key
 CREATE OR REPLACE FUNCTION awa.terms_of_filter(p_filter jsonb)
 RETURNS TABLE (rank int, name text, term_values text[])
-LANGUAGE sql STABLE AS $$
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan AS $$
+BEGIN
+    RETURN QUERY
     WITH RECURSIVE contained(path, value) AS (
         SELECT '$', p_filter -> 'args_contains'
         UNION ALL
@@ -61,13 +63,14 @@ LANGUAGE sql STABLE AS $$
     SELECT 6, 'queue', ARRAY(SELECT jsonb_path_query(queues, '$[*]') #>> '{}')
       FROM coalesce(p_filter -> 'queue', p_filter -> 'queues') queues
      WHERE jsonb_typeof(queues) IN ('string', 'array');
-$$;
+END $$;
 
 -- Stores the term of a hold that the fewest other holds share, or its ids. Terms with too many
 -- values don't count. The hashes go when the hold ends, because they would confirm a guess.
 -- index: rules_by_term_hash
 CREATE OR REPLACE FUNCTION awa.choose_term() RETURNS trigger
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = on AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = on
+SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
     values_max constant int := 1000;
 BEGIN

@@ -19,10 +19,11 @@ $$;
 
 -- Returns an object with all but the given keys removed.
 CREATE OR REPLACE FUNCTION awa.only_keys(p_object jsonb, p_keys text[]) RETURNS jsonb
-LANGUAGE sql IMMUTABLE AS $$
-    SELECT coalesce(jsonb_object_agg(k, p_object -> k), '{}')
-      FROM unnest(p_keys) k WHERE p_object ? k;
-$$;
+LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    RETURN (SELECT coalesce(jsonb_object_agg(k, p_object -> k), '{}')
+              FROM unnest(p_keys) k WHERE p_object ? k);
+END $$;
 
 -- Appends an event about an operation or a rule, with the parts of its filter and spec that can't
 -- contain personal data.

@@ -13,6 +13,7 @@ from awa.batch.preview.advice import (
     running_jobs,
     still_open,
 )
+from awa.batch.preview.advice.overlap_words import Rival
 from awa.batch.preview.advice.part import Advice
 from awa.batch.preview.counting.searching import Selection
 from awa.batch.preview.counting.tally import Tally
@@ -38,16 +39,21 @@ async def advise(
     `findings` returns the kind's own warnings about the jobs. `priority` is the operation's own.
     """
     change, jobs, summary = counted.change, counted.jobs, counted.summary
-    async with jobs.reading(conn, max_ms, "nothing was changed"):
-        warnings = await findings() if findings else []
-        warnings += await general.about_ticks(conn, change, _not_skipped(counted, jobs))
+    warnings = []
+    if findings or change.spec.effects & general.MAY_RUN_AGAIN:
+        async with jobs.reading(conn, max_ms, "nothing was changed"):
+            warnings += await findings() if findings else []
+            warnings += await general.about_ticks(conn, change, _not_skipped(counted, jobs))
+    rivals: list[Rival] = []
     if not change.is_rule:
-        warnings += await general.about_freeze(conn)
-    rivals, of_overlaps = await overlaps.compare(conn, change, jobs, priority)
+        warnings += general.about_freeze(counted.situation.freeze)
+        if counted.situation.has_operations:
+            rivals, of_overlaps = await overlaps.compare(conn, change, jobs, priority)
+            warnings = of_overlaps + warnings
     new_queues = [summary["spec"].get("queue"), *(move["to_queue"] for move in summary["moves"])]
     new_kinds = {summary["spec"].get("kind") or group["kind"] for group in counted.changing}
     of_queues = await general.about_queues(conn, new_queues, new_kinds)
-    return Advice(of_overlaps + warnings, of_queues, rivals)
+    return Advice(warnings, of_queues, rivals)
 
 
 async def advise_on_search(
@@ -62,9 +68,8 @@ async def advise_on_search(
     spec, search = selection.operation.spec, selection.operation.filter
     is_rule = counted.change.is_rule
     read = partial(_not_skipped(counted, selection.jobs).read, conn)
-    advice = await advise(
-        conn, counted, max_ms=max_ms, findings=partial(spec.findings, read), priority=priority
-    )
+    of_jobs = partial(spec.findings, read) if type(spec).findings is not Kind.findings else None
+    advice = await advise(conn, counted, max_ms=max_ms, findings=of_jobs, priority=priority)
     of_causes = coded(Code.SEARCH, await causes.merged_errors(conn, search))
     findings = of_causes + [text for text in advice.findings if text not in of_causes]
     if selection.among is None:  # the search of a continuation can't be widened

@@ -29,7 +29,8 @@ async def with_approval(
 
     It gives one reason: the policy's for the whole operation, or else the first part's.
     """
-    why = await policy_reason(target, summary) if with_policy else None
+    has_policy = any(part.counted.situation.has_policy for part in parts.results.values())
+    why = await policy_reason(target, summary) if with_policy and has_policy else None
     why = why or next(filter(None, (part.counted.why for part in parts.results.values())), None)
     warnings = summary["warnings"] + remarks(why)
     if why and hold_jobs is None and _would_hold(summary):

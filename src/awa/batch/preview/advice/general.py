@@ -1,24 +1,25 @@
 """A preview's warnings about limits, freezes, target queues, schedules and databases."""
 
 from collections.abc import Collection, Iterable
+from typing import Final
 
 from awa.batch.kinds.effects import Effect
 from awa.batch.preview.advice.move_words import WARNINGS_MAX_COUNT
 from awa.batch.request.candidates import Candidates, values_after
 from awa.batch.request.consequences.change import Change
 from awa.batch.rows import Preview
-from awa.core.db import run
-from awa.core.db.run import Connection
+from awa.core.db.run import Connection, Row
 from awa.core.fleet import controls
 from awa.core.fleet.gather import Databases, gather, only
 from awa.core.query.advising import remarks
 from awa.core.units.formatting import quantity
 from awa.core.warning_codes import Code, Coded, coded
 
+MAY_RUN_AGAIN: Final = Effect.RERUNS | Effect.RESTORES
 
-async def about_freeze(conn: Connection) -> list[str]:
+
+def about_freeze(freeze: Row | None) -> list[str]:
     """Return a remark if all operations are frozen."""
-    freeze = await run.row(conn, "submit/present_hold")
     if freeze is None:
         return []
     reason = f" (“{freeze['reason']}”)" if freeze["reason"] else ""
@@ -38,7 +39,7 @@ async def about_queues(
 async def about_ticks(conn: Connection, change: Change, jobs: Candidates) -> list[str]:
     """Warn if the jobs that run again include several ticks of one schedule."""
     effects = change.spec.effects
-    if not effects & (Effect.RERUNS | Effect.RESTORES):
+    if not effects & MAY_RUN_AGAIN:
         return []
     fragments = {"after": values_after(change)}
     reruns = Effect.RERUNS in effects

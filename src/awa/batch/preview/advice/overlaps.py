@@ -36,7 +36,7 @@ async def compare(
 
     `priority` is the priority with which the change would be submitted.
     """
-    rows = [] if change.is_rule else await other_operations.read(conn)
+    rows = await other_operations.read(conn)
     if not rows:
         return [], []
     own = await _own_footprint(conn, change)

@@ -5,16 +5,14 @@ from dataclasses import dataclass, replace
 
 from awa.batch.preview.counting import groups, moves, reselected, sample, times
 from awa.batch.preview.counting.estimate import estimate
-from awa.batch.preview.counting.tally import BREAKDOWN_MAX_VALUES, Tally
-from awa.batch.request import approval, indirect_stops, plan
+from awa.batch.preview.counting.tally import BREAKDOWN_MAX_VALUES, Situation, Tally
 from awa.batch.request import consequence_counts as cases
+from awa.batch.request import indirect_stops, plan, prefetched
 from awa.batch.request.candidates import Candidates, Counts
 from awa.batch.request.consequences.change import Change
 from awa.batch.request.descendants import count_descendants
-from awa.batch.request.plan import Bound, PlanSubject
-from awa.batch.request.prefetched import Prefetched
+from awa.batch.request.plan import Plan, PlanSubject
 from awa.batch.rows import Preview
-from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.query.redaction.stored_filters import masked_spec
 from awa.core.settings import PlanLimits
@@ -25,7 +23,6 @@ class _Totals:
     """The counts of a change: in all, by group and by consequence."""
 
     count: plan.Count
-    bound: Bound
     grouped: groups.Groups
     counted: list[cases.Counted]
 
@@ -47,32 +44,30 @@ async def count(
     plan_limits: PlanLimits | None,
     max_ms: int,
     unchecked: int = 0,
-    prefetched: Prefetched | None = None,
+    claimed: Candidates | None = None,
 ) -> Tally:
     """Count these jobs, and sign the counts as a plan token.
 
-    `ineligible` receives the counted groups, and returns the other jobs by reason.
+    `ineligible` receives the counted groups, and returns the other jobs by reason. `claimed` are
+    the jobs that workers may hand back.
     """
-    prefetched = prefetched or Prefetched()
     async with jobs.reading(conn, max_ms, "nothing was changed"):
+        prefetched_jobs, bound = await prefetched.count(conn, claimed)
         totals = await _totals(conn, change, jobs)
-        token, token_expires_at = await plan.make(
-            conn,
-            subject,
-            replace(totals.count, unchecked=unchecked, prefetched=prefetched.jobs),
-            prefetched.within(totals.bound),
-            plan_limits or PlanLimits(),
-        )
-        descendants, why = await _count_for_policy(conn, subject, change, jobs)
+        situation = await Situation.read(conn, subject.op_kind)
+        descendants, why = await _count_for_policy(conn, subject, change, jobs, situation)
         unskipped, changing = await _without_skipped(conn, change, jobs, totals)
         queue_moves = await moves.read(conn, change, changing)
         # An edit marks the jobs that it skips.
         to_sample = jobs if change.spec.changes_args else unskipped
         first_jobs = await sample.read(conn, change, to_sample, has_skips=totals.count.skipped > 0)
-        duration = await estimate(conn, subject.op_kind, totals.count.changing)
         reasons = await ineligible(totals.grouped)
         again = 0 if change.is_rule else await reselected.count(conn, change.spec, subject.filter)
 
+    planned = replace(totals.count, unchecked=unchecked, prefetched=prefetched_jobs)
+    new_plan = Plan.make(subject, planned, situation.now, (plan_limits or PlanLimits()).minutes)
+    if change.filter is not None:  # an undo gains no jobs, and so needs no bound
+        new_plan = replace(new_plan, bound=bound.including(totals.grouped.bound))
     summary: Preview = {
         "op_kind": subject.op_kind,
         "filter": subject.filter.to_json(),
@@ -83,7 +78,7 @@ async def count(
         "consequences": [],
         "descendants": descendants,
         "unchecked": unchecked,
-        "prefetched": prefetched.jobs,
+        "prefetched": prefetched_jobs,
         "reselected": again,
         "sample": first_jobs,
         "breakdown": {
@@ -94,37 +89,33 @@ async def count(
         "times": times.of_groups([] if totals.has_estimated_skips else changing),
         "ineligible": reasons,
         "uncounted_states": [],
-        "estimate": duration,
+        "estimate": estimate(situation.rate_per_s, totals.count.changing),
         "cost": "index",
         "costs": [],
         "requires_allow_all": False,
         "warnings": [],
-        "plan_token": token,
-        "plan_expires_at": token_expires_at,
+        "plan_token": plan.seal(new_plan, situation.secret) if situation.secret else None,
+        "plan_expires_at": new_plan.expires_at if situation.secret else None,
     }
-    return Tally(summary, change, jobs, totals.counted, changing, why)
+    return Tally(summary, change, jobs, totals.counted, changing, why, situation)
 
 
 async def _totals(conn: Connection, change: Change, jobs: Candidates) -> _Totals:
     """Count the jobs in groups, and then those to which a consequence applies."""
-    counted_at = await run.value(conn, "db/now")
     grouped = await groups.read(conn, change, jobs, hints=jobs.before_comparison is None)
     counted = await cases.count(conn, change, jobs, grouped.by("hints"), grouped.count.jobs)
     with_skips = replace(grouped.count, skipped=cases.skipped(counted, grouped.count))
-    is_undo = change.filter is None  # which gains no jobs, and so needs no bound
-    bound = Bound() if is_undo else replace(grouped.bound, counted_at=counted_at)
-    return _Totals(with_skips, bound, grouped, counted)
+    return _Totals(with_skips, grouped, counted)
 
 
 async def _count_for_policy(
-    conn: Connection, subject: PlanSubject, change: Change, jobs: Candidates
+    conn: Connection, subject: PlanSubject, change: Change, jobs: Candidates, situation: Situation
 ) -> tuple[int | None, str | None]:
     """Return the descendants that a policy or an erasure counts, and why they need approval."""
-    has_policy = await approval.policy(conn) is not None
-    if not (has_policy or change.spec.erases_records):
+    if not (situation.has_policy or change.spec.erases_records):
         return None, None
     descendants = await count_descendants(conn, subject, jobs.read)
-    if change.is_rule or not has_policy:
+    if change.is_rule or not situation.has_policy:
         return descendants, None
     return descendants, await indirect_stops.reason(conn, subject, jobs, descendants)
 

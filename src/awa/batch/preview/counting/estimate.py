@@ -4,20 +4,13 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from awa.batch.rows import Estimate, Preview
-from awa.core.db import run
-from awa.core.db.run import Connection
 
-RECENT_OPERATIONS: Final = 200
-# Smaller operations spend most of their time on starting and ending.
-MEASURED_MIN_JOBS: Final = 1_000
 # The rate of a small server, used until an operation has run here.
 ASSUMED_PER_S: Final = 20_000.0
 
 
-async def estimate(conn: Connection, op_kind: str, jobs: int) -> Estimate:
-    """Estimate the duration for a number of jobs, from what this database did last."""
-    params = {"op_kind": op_kind, "recent": RECENT_OPERATIONS, "min_jobs": MEASURED_MIN_JOBS}
-    measured = await run.value(conn, "run/latest_rate", params)
+def estimate(measured: float | None, jobs: int) -> Estimate:
+    """Estimate the duration for a number of jobs, from the latest rate in this database."""
     rate = measured or ASSUMED_PER_S
     return {
         "duration_s": round(jobs / rate, 3),

@@ -10,14 +10,14 @@ from typing import Final
 
 from psycopg import sql
 
-from awa.batch.kinds.base import Kind
 from awa.batch.request.candidates import Counts
-from awa.batch.request.time_limits import rows_if_quick
+from awa.batch.request.plan import ParsedOperation
+from awa.batch.request.time_limits import each_if_quick
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.query.filter import JobFilter, is_by_id
+from awa.core.query.filter import is_by_id
 from awa.core.query.finding.suspects import Narrowed, narrow
-from awa.core.query.sql import Split, compile_filter
+from awa.core.query.sql import compile_lanes
 from awa.core.states import JobState
 
 # More rows can't be read in time, so trying would only delay the preview.
@@ -29,8 +29,7 @@ class LeftOut:
     """The jobs of a filter that a kind can't change. A continuation looks only `among` some ids."""
 
     conn: Connection
-    spec: Kind
-    filter: JobFilter
+    operation: ParsedOperation
     among: str | None  # an int8multirange, as text
 
     async def running(self) -> Counts:
@@ -51,8 +50,9 @@ class LeftOut:
         if completed and not is_empty and await self._has_long_history():
             uncounted |= completed
         # Completed jobs get their own query, so that its timeout doesn't lose the other counts.
-        for group in filter(None, (states - completed, completed - uncounted)):
-            rows = await rows_if_quick(self.conn, partial(self._read, group))
+        groups = list(filter(None, (states - completed, completed - uncounted)))
+        results = await each_if_quick(self.conn, [partial(self._read, group) for group in groups])
+        for group, rows in zip(groups, results, strict=True):
             if rows is None:
                 uncounted |= group
             else:
@@ -61,42 +61,42 @@ class LeftOut:
 
     def _states(self) -> set[JobState]:
         """Return the states to count."""
-        job_filter = self.filter
+        job_filter = self.operation.filter
         if job_filter.state not in (None, JobState.FAILED) or job_filter.matches_nothing():
             return set()
         named = [job_filter.state] if job_filter.state else job_filter.states
         searched = set[JobState](named or JobState)
         # A kind may accept only some failed jobs: the dead letters, or the others.
-        always_eligible = self.spec.states - {JobState.FAILED}
+        always_eligible = self.operation.spec.states - {JobState.FAILED}
         return searched - always_eligible
 
     async def _has_long_history(self) -> bool:
-        if is_by_id(self.filter):
+        if is_by_id(self.operation.filter):
             return False
-        lanes = Split.of(self.filter).places
+        lanes = compile_lanes(self.operation.filter)
         statement = run.statement("counting/has_long_history").format(lanes=lanes.sql)
         params = lanes.params | {"max_rows": HISTORY_MAX_ROWS}
         return bool(await run.rows_of(self.conn, statement, params))
 
     async def _read(self, states: set[JobState]) -> list[Row]:
         """Count the matching jobs in these states that aren't eligible, with a row per state."""
-        is_history = states == {JobState.COMPLETED} and self.filter.ids is None
+        is_history = states == {JobState.COMPLETED} and self.operation.filter.ids is None
         only_running = states == {JobState.RUNNING}
-        if is_history or (self.filter.operation_id and not only_running):
+        if is_history or (self.operation.filter.operation_id and not only_running):
             # Find the candidates first, to avoid evaluating the filter on all of `awa.jobs`.
             narrowed = await narrow(
-                self.conn, self.filter.model_copy(update={"states": list(states)})
+                self.conn, self.operation.filter.model_copy(update={"states": list(states)})
             )
         else:
             view = "running_jobs" if only_running else "jobs"
-            narrowed = Narrowed(sql.Identifier("awa", view), compile_filter(self.filter))
+            narrowed = Narrowed(sql.Identifier("awa", view), self.operation.predicate)
         statement = run.statement("counting/preview_ineligible").format(
             jobs=narrowed.jobs, filter=narrowed.predicate.sql
         )
         params = {
             "counted": sorted(states),
-            "eligible": sorted(self.spec.states),
-            "letters": self.spec.jobs.letters,
+            "eligible": sorted(self.operation.spec.states),
+            "letters": self.operation.spec.jobs.letters,
             "among": self.among,
         }
         return await run.rows_of(self.conn, statement, narrowed.predicate.params | params)

@@ -15,6 +15,18 @@ SELECT CASE WHEN j.state = ANY (%(eligible)s::text[]) AND NOT %(letters)s THEN '
  ORDER BY j.state
 
 
+-- name: situation
+-- Returns the time, the key of plan tokens, whether there is an approval policy, whether any
+-- operation can still change jobs, the {freeze} of all operations, and their latest {rate}.
+-- index: batch_operations_order, and those of {freeze} and {rate}
+-- params: the parameters of {rate}
+SELECT clock_timestamp() AS now, awa.plan_key() AS secret,
+       EXISTS (SELECT FROM awa.approval_policy()) AS has_policy,
+       EXISTS (SELECT FROM awa.batch_operations o
+                WHERE o.state IN ('pending', 'scanning', 'running', 'paused')) AS has_operations,
+       (SELECT to_jsonb(h) FROM ({freeze}) h) AS "freeze", ({rate}) AS rate_per_s
+
+
 -- name: has_long_history
 -- Returns a row if some {lanes} have more than max_rows rows.
 -- index: ready_entries (lane_id, lane_seq)

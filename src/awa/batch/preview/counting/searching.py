@@ -1,7 +1,7 @@
 """Find the jobs of a search in one database, and count them and those that it leaves out."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from awa.batch.kinds.base import Kind
 from awa.batch.preview.counting import left_out, list_reports
@@ -14,7 +14,6 @@ from awa.batch.request.plan import ParsedOperation
 from awa.batch.rows import FilterCost, Unmatched
 from awa.core.db.run import Connection
 from awa.core.query.filter import JobFilter
-from awa.core.query.sql import compile_filter
 from awa.core.settings import PlanLimits
 
 
@@ -38,7 +37,7 @@ async def select(
     conn: Connection, operation: ParsedOperation, among: str | None, max_ms: int
 ) -> Selection:
     """Do the expensive parts of a search once, so that the counts needn't repeat them."""
-    jobs = matching(operation.spec, operation.filter).only(among)
+    jobs = matching(operation.spec, operation.filter, operation.predicate).only(among)
     if jobs.search:
         async with jobs.reading(conn, max_ms, "nothing was changed"):
             jobs = await jobs.narrowed(conn, with_unchecked=True)
@@ -71,28 +70,27 @@ async def count_selection(
     spec = operation.spec
     await queue_limits.check(conn, spec, operation.filter, is_rule=rule is not None)
     await compared_keys.check(conn, spec, operation.filter)
-    ineligible = left_out.LeftOut(conn, spec, operation.filter, among)
-    claimed = None
-    if rule is None:
-        async with selection.jobs.reading(conn, max_ms, "nothing was changed"):
-            claimed = await prefetched.count(conn, operation, selection.jobs)
+    ineligible = left_out.LeftOut(conn, operation, among)
+    jobs = selection.jobs
+    if spec.jobs.comparison:
+        jobs = candidates(replace(operation, filter=selection.filter)).only(among)
     counted = await count(
         conn,
         operation.subject,
         Change(rule or spec, operation.filter, is_rule=rule is not None),
-        candidates(spec, selection.filter).only(among) if spec.jobs.comparison else selection.jobs,
+        jobs,
         lambda _: ineligible.running(),
         plan_limits=plan_limits,
         max_ms=max_ms,
         unchecked=selection.unchecked,
-        prefetched=claimed,
+        claimed=None if rule else prefetched.announced(operation, selection.jobs),
     )
     if rule is None:
         counted = await _with_other_states(counted, ineligible)
     if selection.unmatched is not None:
         counted = counted.having(unmatched=selection.unmatched)
 
-    predicate = compile_filter(operation.filter)
+    predicate = operation.predicate
     costs: list[FilterCost] = [
         {"field": name, "cost": condition.cost, "note": condition.note}
         for name, condition in predicate.conditions.items()

@@ -60,7 +60,7 @@ async def _count(conn: Connection, first_id: UUID) -> int | None:
         return None
     try:
         parsed = ParsedOperation.parse(first["op_kind"], first["filter"], first["spec"])
-        jobs = candidates(parsed.spec, parsed.filter)
+        jobs = candidates(parsed)
         async with jobs.reading(conn, COUNT_MAX_MS, "they weren't counted"):
             (row,) = await (await jobs.narrowed(conn)).read(
                 conn,

@@ -100,9 +100,7 @@ async def _store_left_out(
 ) -> list[int] | None:
     """Store `arrived_later` and `unchecked`. Returns the jobs that may remain, if they are few."""
     job_filter = parsed.filter
-    jobs = (
-        _in_any_attempt(parsed) if parsed.follows_attempts else candidates(parsed.spec, job_filter)
-    )
+    jobs = _in_any_attempt(parsed) if parsed.follows_attempts else candidates(parsed)
     lanes = compile_filter(job_filter.only({"queue", "queues", "priority"}))
     holes: dict[str, sql.Composable] = {"lanes": lanes.sql, "unchecked": sql.SQL("false")}
     if job_filter.compares_args:
@@ -155,7 +153,7 @@ async def _read(
     await check_kept(conn, parsed.filter)
     if among is not None:
         parsed = replace(parsed, filter=parsed.filter.model_copy(update={"ids": among}))
-    jobs = candidates(parsed.spec, parsed.filter)
+    jobs = candidates(parsed)
     async with jobs.reading(conn, max_ms, "they weren't counted"):
         await _choose_plans(conn, parsed.filter)
         (counted,) = await _meant(parsed, await jobs.narrowed(conn)).read(
@@ -212,7 +210,8 @@ def named_states(job_filter: JobFilter) -> set[JobState]:
 
 def _in_any_attempt(parsed: ParsedOperation) -> Candidates:
     """Return the eligible and the running jobs that match the search without its states."""
-    jobs = candidates(parsed.spec, parsed.filter.model_copy(update={"state": None, "states": None}))
+    stateless = parsed.filter.model_copy(update={"state": None, "states": None})
+    jobs = candidates(replace(parsed, filter=stateless))
     if JobState.RUNNING in parsed.spec.states:
         return jobs
     with_running = run.statement("kinds/unended_or_running").format(jobs=jobs.jobs)

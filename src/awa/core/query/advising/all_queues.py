@@ -4,18 +4,16 @@ from collections.abc import Collection
 from typing import Final
 
 from awa.core.command import Command
-from awa.core.db import run
-from awa.core.db.run import Connection
 
 KINDS_SHOWN_COUNT: Final = 3
 
 
-async def served_kinds(conn: Connection, queue: str, kinds: Collection[str]) -> set[str] | None:
-    """Return the kinds that such workers would run in a queue.
+def served_kinds(of_workers: Collection[str], kinds: Collection[str]) -> set[str] | None:
+    """Return the kinds that such workers would run in a queue, from `advising/all_queues_kinds`.
 
     Returns None if they make no difference: a worker names the queue, or they know none of `kinds`.
     """
-    served = set(await run.value(conn, "advising/all_queues_kinds", {"queue": queue}) or ())
+    served = set(of_workers)
     return served if served and (not kinds or served.intersection(kinds)) else None
 
 

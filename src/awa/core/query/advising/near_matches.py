@@ -53,6 +53,8 @@ class ResolvedFilter:
     filter: JobFilter
     remarks: list[str] = field(default_factory=list)
     missing: list[str] = field(default_factory=list)
+    has_matches: bool = False
+    """True if a job was found that matches the filter, apart from its states."""
 
 
 async def settle(target: Connection | Databases, job_filter: JobFilter) -> ResolvedFilter:
@@ -98,7 +100,9 @@ async def for_change(target: Connection | Databases, job_filter: JobFilter) -> R
         return settled
     compared = await _checked(target, listed_jobs.in_any_state(settled.filter))
     misses = [] if compared.is_complete else _misses(job_filter, compared)
-    return ResolvedFilter(settled.filter, settled.remarks + misses + unfinished(compared))
+    about = settled.remarks + misses + unfinished(compared)
+    has_matches = len(compared.missing) < job_filter.args_in.count
+    return ResolvedFilter(settled.filter, about, has_matches=has_matches)
 
 
 async def for_export(target: Connection | Databases, job_filter: JobFilter) -> ResolvedFilter:

@@ -12,9 +12,10 @@ from functools import partial
 from typing import Any, Final, Literal, TypeAlias, cast
 
 from awa.core.db import run
-from awa.core.db.reading import bounded
+from awa.core.db.errors import sqlstate
+from awa.core.db.reading import STATEMENT_CANCELLED, bounded
 from awa.core.db.run import Connection, Row
-from awa.core.errors import NotFound, TooSlow, nearest, shortened
+from awa.core.errors import AwaError, NotFound, TooSlow, nearest, shortened
 from awa.core.fleet.gather import Databases, as_databases, gather
 from awa.core.logs import NAME, Log
 from awa.core.query.advising import all_queues, django_arguments, exclusions
@@ -108,10 +109,12 @@ async def check(
     *,
     without: Collection[str] = (),
     counted: Iterable[Mapping[str, Mapping[str, int]]] = (),
+    has_matches: bool = False,
 ) -> Checked:
     """As `about`, and also return whether the names rule out every job.
 
-    `counted` has numbers of jobs by queue and by kind. Their names need no lookup.
+    `counted` has numbers of jobs by queue and by kind. Their names need no lookup. With
+    `has_matches`, a job has matched the filter, so its `kind`, `queue` and argument need none.
     """
     job_filter = JobFilter.parse(filter)
     queue = (spec or {}).get("queue")
@@ -121,9 +124,13 @@ async def check(
     for jobs_by in counted:
         queues = [name for name in queues if not jobs_by["queue"].get(name)]
         kinds = [name for name in kinds if not jobs_by["kind"].get(name)]
-    path = job_filter.args_in["path"] if job_filter.args_in else None
+    if has_matches:
+        queues = [name for name in queues if name != job_filter.queue]
+        kinds = [name for name in kinds if name != job_filter.kind]
+    path = job_filter.args_in["path"] if job_filter.args_in and not has_matches else None
     of_release = await _about_release(target, job_filter.release, without=without)
     has_names = queues or kinds or job_filter.ids or queue or path or job_filter.args_contains
+    has_names = has_names or job_filter.args_in
     if not (has_names or exclusions.has_any(job_filter)):
         return Checked([*of_release, *about_spelling(job_filter), *job_filter.warnings()])
 
@@ -237,15 +244,19 @@ async def about_target(
     Without `needs_worker`, a missing worker is mentioned only if other queues have one. With it,
     the start isn't mentioned.
     """
-    unknown = await _unknown_names(conn, "queue", [queue])
-    served = await all_queues.served_kinds(conn, queue, kinds)
+    statement = run.statement("advising/target_queue").format(
+        known=run.statement("advising/known_queues"),
+        kinds=run.statement("advising/all_queues_kinds"),
+    )
+    (status,) = await run.rows_of(conn, statement, {"queue": queue, "max_rows": KNOWN_MAX_ROWS})
+    unknown = await _unknown_besides(conn, "queue", [queue], status["known"])
+    served = all_queues.served_kinds(status["kinds"] or (), kinds)
     start = [all_queues.about_start(queue, kinds, served)] if served and not needs_worker else []
     if unknown.values and unknown.is_sure:
         hint = unknown.hint(queue)
         if served:
             return [f"The queue {queue} does not exist yet.{hint} {text}" for text in start]
         return [f"The queue {queue} does not exist yet and has no worker.{hint} {NO_WORKER}"]
-    (status,) = await run.rows(conn, "advising/target_queue", {"queue": queue})
     remarks = _name_remarks("queue", unknown)
     if status["paused"]:
         by = f" by {status['paused_by']}" if status["paused_by"] else ""
@@ -391,10 +402,16 @@ async def _unknown_names(
             return _Unknown()
     rows = await run.rows(conn, f"advising/known_{noun}s", {"max_rows": KNOWN_MAX_ROWS})
     existing = [row["name"] for row in rows]
-    others = sorted(set(names).difference(existing))
     if only_similar:
-        others = [name for name in others if nearest(name, existing)]
-    if not others:
+        names = [name for name in set(names).difference(existing) if nearest(name, existing)]
+    return await _unknown_besides(conn, noun, names, existing)
+
+
+async def _unknown_besides(
+    conn: Connection, noun: Noun, names: Collection[str], existing: list[str]
+) -> _Unknown:
+    """Search for the names that aren't among the common ones."""
+    if not (others := sorted(set(names).difference(existing))):
         return _Unknown()
     unknown = await _if_quick(conn, f"advising/unknown_{noun}s", {"names": others}, NAMES_MAX_MS)
     return _Unknown(others if unknown is None else unknown, existing, is_sure=unknown is not None)
@@ -436,9 +453,12 @@ def _paths(args: object, depth: int = 3) -> Iterator[str]:
 async def _if_quick(conn: Connection, statement: str, params: Row, max_ms: int) -> list[Any] | None:
     """Return the only column of a statement, or None if it takes too long."""
     try:
-        async with bounded(conn, "looking up the names", "try again", max_ms=max_ms):
+        async with conn.transaction(force_rollback=True):  # which restores the caller's settings
+            await run.row(conn, "db/bounds", {"statement_ms": max_ms})
             return [value for (value,) in await run.tuples(conn, statement, params)]
-    except TooSlow:
+    except AwaError as error:
+        if sqlstate(error) != STATEMENT_CANCELLED:
+            raise
         return None
 
 

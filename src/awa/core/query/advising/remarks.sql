@@ -127,10 +127,11 @@ SELECT bool_and(has_table_privilege('awa.' || name, 'SELECT')) AS allowed
 
 
 -- name: target_queue
--- Returns whether a queue is paused, and whether it has a worker: null if no queue has one.
--- index: queue_meta primary key
--- params: queue
-SELECT coalesce(m.paused, false) AS paused, m.paused_by,
+-- Returns whether a queue is paused, and whether it has a worker: null if no queue has one. Also
+-- returns the {known} queues, and the {kinds} that workers for all queues would run there.
+-- index: queue_meta primary key, and those of {known}
+-- params: queue, max_rows
+SELECT coalesce(m.paused, false) AS paused, m.paused_by, ARRAY({known}) AS known, ({kinds}) AS kinds,
        (SELECT bool_or(r.queues ? %(queue)s) FROM awa.runtimes r
          WHERE r.state = 'alive' AND 'worker' = ANY (r.roles)
            -- As in queues/servers: without a leader, nobody marks an unresponsive worker dead.

@@ -6,6 +6,7 @@ jobs, where the filter itself decides. See docs/internals/search.md.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final
 
 from psycopg import sql
@@ -14,7 +15,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.query.filter import JobFilter
 from awa.core.query.prefilter import compile_prefilter
-from awa.core.query.sql import Predicate, Split, compile_filter
+from awa.core.query.sql import PLACE_FIELDS, Predicate, compile_filter, compile_lanes
 from awa.core.states import JobState
 
 # Suspects are looked up by their ids up to this number, or this share of the ring.
@@ -79,16 +80,16 @@ async def narrow(
     `by_id` and `by_walk` hold the same jobs, for looking up a few and for reading all. Jobs that
     begin to match later are left out. The caller limits the time.
     """
-    if job_filter.operation_id is not None and job_filter.ids is None:
-        predicate = compile_filter(job_filter, whole_rows=True, reads_few=True)
-        return Narrowed(relation_for(job_filter, by_id=by_id, by_walk=by_walk), predicate)
-    predicate = compile_filter(job_filter, whole_rows=True, reads_all=job_filter.ids is None)
+    compiled = partial(compile_filter, job_filter, whole_rows=True)
     if job_filter.ids is not None:
-        return Narrowed(by_id, predicate)
-    if predicate.asks_for_places_only:
-        return Narrowed(by_walk, predicate)
+        return Narrowed(by_id, compiled())
+    if job_filter.operation_id is not None:
+        jobs = relation_for(job_filter, by_id=by_id, by_walk=by_walk)
+        return Narrowed(jobs, compiled(reads_few=True))
+    if job_filter.given().keys() <= PLACE_FIELDS:
+        return Narrowed(by_walk, compiled(reads_all=True))
     prefilter = compile_prefilter(job_filter, with_unchecked=with_unchecked)
-    lanes = Split.of(job_filter).places
+    lanes = compile_lanes(job_filter)
     statement = run.statement("finding/all_suspects").format(
         prefilter=prefilter.sql, lanes=lanes.sql
     )
@@ -101,12 +102,13 @@ async def narrow(
     }
     (row,) = await run.rows_of(conn, statement, prefilter.params | params)
     if row["suspects"] > SUSPECTS_MAX_JOBS:
-        return Narrowed(by_walk, predicate)
+        return Narrowed(by_walk, compiled(reads_all=True))
     if row["suspects"] <= max(FEW_JOBS, FEW_SHARE * (row["ring_rows"] or 0)):
         jobs = run.statement("finding/few_suspects").format(jobs=by_id)
-        predicate = compile_filter(job_filter, whole_rows=True, reads_few=True)
+        predicate = compiled(reads_few=True)
     else:
         jobs = run.statement("finding/many_suspects").format(jobs=by_walk)
+        predicate = compiled(reads_all=True)
     return Narrowed(jobs, replace(predicate, params=predicate.params | {"suspects": row["ids"]}))
 
 

@@ -4,10 +4,14 @@
 --        (lane_id, claim_no)
 -- bound: the claims since p_since, and the runtime's rows in awa.attempts
 -- STABLE, so that a statement sees running and waiting jobs in one snapshot, and misses none.
+-- The session keeps the plan, which takes longer than the query. It may stem from empty tables, so
+-- OFFSET 0 fixes the order of the join.
 CREATE OR REPLACE FUNCTION awa.open_attempts(p_runtime uuid, p_since timestamptz)
 RETURNS TABLE (lane_id int, claim_no bigint, lane_seq bigint, claimed_at timestamptz,
                deadline_at timestamptz)
-LANGUAGE sql STABLE SET enable_seqscan = off AS $$
+LANGUAGE plpgsql STABLE SET enable_seqscan = off SET plan_cache_mode = force_generic_plan AS $$
+BEGIN
+    RETURN QUERY
     WITH claims AS (
         SELECT c.slot, c.lane_id, c.claim_no, c.claimed_at, c.deadline_at, c.seqs AS wanted
           FROM awa.lane_claims c WHERE c.runtime_id = p_runtime AND c.claimed_at >= p_since
@@ -16,9 +20,9 @@ LANGUAGE sql STABLE SET enable_seqscan = off AS $$
         SELECT c.slot, c.lane_id, c.claim_no, c.claimed_at, c.deadline_at,
                int8multirange(int8range(a.lane_seq, a.lane_seq + 1))
           FROM awa.attempts a
-          JOIN awa.lane_claims c ON c.lane_id = a.lane_id AND c.claim_no = a.claim_no
-           AND c.seqs @> a.lane_seq
-         WHERE a.runtime_id = p_runtime AND c.claimed_at < p_since
+         CROSS JOIN LATERAL (SELECT k.* FROM awa.lane_claims k
+                              WHERE k.lane_id = a.lane_id AND k.claim_no = a.claim_no OFFSET 0) c
+         WHERE a.runtime_id = p_runtime AND c.seqs @> a.lane_seq AND c.claimed_at < p_since
     )
     SELECT c.lane_id, c.claim_no, s, c.claimed_at, c.deadline_at
       FROM claims c
@@ -27,7 +31,7 @@ LANGUAGE sql STABLE SET enable_seqscan = off AS $$
                                                      WHERE x.slot = c.slot AND x.lane_id = c.lane_id
                                                        AND x.claim_no = c.claim_no), '{}')) g
      CROSS JOIN LATERAL generate_series(lower(g), upper(g) - 1) s;
-$$;
+END $$;
 
 -- Returns whether any attempt is past its deadline and may still be open.
 -- index: lane_claims (runtime_id, claimed_at) and (lane_id, claim_no)
