@@ -73,7 +73,8 @@ CREATE TYPE awa.claim_plan AS (
 	lanes awa.lanes[],
 	aged_lanes integer,
 	aged_share integer,
-	note awa.claimed_job
+	note awa.claimed_job,
+	slot smallint
 );
 CREATE TYPE awa.claim_progress AS (
 	parts awa.claim_part[],
@@ -962,6 +963,8 @@ CREATE TABLE awa.ring (
     trusted_from bigint DEFAULT 0 NOT NULL,
     system_identifier bigint NOT NULL,
     last_txid xid8 NOT NULL,
+    sealed_txid xid8,
+    sealed_seq bigint,
     CONSTRAINT ring_one_check CHECK (one)
 );
 CREATE VIEW awa.lane_states AS

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from awa.queues import service as queues
-from tests.concurrency.scenes import cursor_of, make_pending
+from tests.concurrency.scenes import cursor_of, make_pending, move_cursor_past
 from tests.concurrency.stage import Stage
 
 pytestmark = pytest.mark.lanes
@@ -126,6 +126,9 @@ async def test_cursor_never_passes_positions_that_are_not_yet_assigned(stage: St
     assert await claimer.claim_ids() == [job]
     drawn, cursor = job, await cursor_of(claimer)
     assert cursor == drawn + 1
+    (drawn,) = await claimer.fetch("SELECT setval('awa.job_positions', %s)", job + 6000)
+    assert await claimer.claim_ids() == []
+    assert await cursor_of(claimer) == drawn + 1
 
 
 async def test_pause_does_not_affect_a_claim_that_has_begun(stage: Stage) -> None:
@@ -157,3 +160,35 @@ async def test_claim_returns_a_pending_job_and_a_new_one_of_another_slot(stage: 
     jobs += await worker.enqueue()
     assert await worker.claim_ids() == jobs
     await stage.audit()
+
+
+async def test_cursor_stops_before_an_enqueue_that_has_not_committed(stage: Stage) -> None:
+    worker, producer = await stage.actors(2)
+    jobs = await worker.enqueue()
+    async with producer.conn.transaction():
+        (job,) = await producer.enqueue()
+        assert await worker.claim_ids() == jobs
+        assert await cursor_of(worker) == job
+    assert await worker.claim_ids() == [job]
+
+
+async def test_cursor_passes_a_locked_job_after_the_last_claimed_one(stage: Stage) -> None:
+    """A job that is both pending and new would be claimed twice."""
+    worker, mover = await stage.actors(2)
+    free, locked = await worker.enqueue(2)
+    async with mover.rolled_back():
+        await mover.lock([locked])
+        assert await worker.claim_ids() == [free]
+    assert await worker.claim_ids(limit=1) == [locked]
+    assert await worker.claim_ids() == []
+
+
+async def test_job_is_late_after_claims_with_and_without_a_gap(stage: Stage) -> None:
+    worker, producer = await stage.actors(2)
+    await move_cursor_past(worker)
+    await worker.conn.execute("UPDATE awa.lane_claims SET alone = true")  # as on a quiet server
+    async with producer.conn.transaction():
+        jobs = await producer.enqueue()
+        await move_cursor_past(worker)
+        await move_cursor_past(worker)
+    assert await worker.claim_ids() == jobs

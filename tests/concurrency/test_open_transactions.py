@@ -32,11 +32,10 @@ async def test_job_of_a_transaction_listed_as_running_is_late(stage: Stage) -> N
 @pytest.mark.lanes
 async def test_job_of_a_transaction_beyond_the_snapshot_is_late(stage: Stage) -> None:
     """No younger transaction had ended, so the id is beyond the snapshot's end."""
-    claimer, producer = await stage.actors(2)
+    claimer, producer, other = await stage.actors(3)
     await move_cursor_past(claimer)
-    (waiting,) = await claimer.enqueue()
     async with producer.conn.transaction():
-        (job,) = await producer.enqueue()
+        job, waiting = await overtake(producer, other)
         assert await claimer.claim_ids() == [waiting]
         assert await producer.fetch(PASSED_AND_YOUNGER, job) == (True, True)
     await served_once(job, claimer, producer, queues=("default",))
@@ -46,12 +45,11 @@ async def test_job_of_a_transaction_beyond_the_snapshot_is_late(stage: Stage) ->
 @pytest.mark.lanes
 async def test_job_of_a_transaction_younger_than_the_claims_is_late(stage: Stage) -> None:
     """The claim's transaction is the oldest, as when it has claimed from another lane before."""
-    claimer, producer = await stage.actors(2)
+    claimer, producer, other = await stage.actors(3)
     await move_cursor_past(claimer)
-    (waiting,) = await claimer.enqueue()
     async with producer.conn.transaction(), claimer.conn.transaction():
         await claimer.fetch("SELECT pg_current_xact_id()")
-        (job,) = await producer.enqueue()
+        job, waiting = await overtake(producer, other)
         assert await claimer.claim_ids() == [waiting]
     await served_once(job, claimer, producer, queues=("default",))
     await stage.audit()
@@ -275,6 +273,15 @@ async def test_pending_range_around_an_open_enqueue_is_claimed_once(stage: Stage
     assert await claimer.claim_ids(limit=200) == sorted([*late[1:], between])
     assert await claimer.claim_ids() == []
     await stage.audit()
+
+
+async def overtake(slow: Actor, quick: Actor) -> tuple[int, int]:
+    """Enqueue a job in the open transaction of `slow`, and commit the next one in an older one."""
+    async with quick.conn.transaction():
+        await quick.fetch("SELECT pg_current_xact_id()")
+        (first,) = await slow.enqueue()
+        (second,) = await quick.enqueue()
+    return first, second
 
 
 async def apart(producer: Actor) -> list[int]:

@@ -225,6 +225,11 @@ class OperatorRules(CallbackRules):
         assert self.run(self.operator.rotate()) in {"rotated", "empty", "blocked", "young"}
         self.run(self._prune(back, carry_limit))
 
+    @rule()
+    def seal_the_closed_slots(self) -> None:
+        """Check the ring without rotating it, which seals the closed slots if possible."""
+        self.run(maintenance_tasks.rotate(self.operator.conn, max_age_s=1e9, max_bytes=1 << 40))
+
     async def _prune(self, back: int, carry_limit: int) -> None:
         state = await maintenance_tasks.ring_state(self.operator.conn)
         slot = (state["current_slot"] - back) % state["slots"]

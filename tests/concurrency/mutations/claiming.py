@@ -177,6 +177,21 @@ MUTATIONS = (
         test_claim_heads.test_claim_does_not_wait_if_a_lane_is_free,
     ),
     Mutation(
+        "the cursor passes all pending positions",
+        (Rewrite("lanes/claim_lane", "AND isempty(pending) AND tombstoned", "AND tombstoned"),),
+        test_claim_heads.test_cursor_passes_a_locked_job_after_the_last_claimed_one,
+    ),
+    Mutation(
+        "a head without a gap is alone only if the previous one was",
+        (Rewrite("lanes/claim_lane", "(old_was_alone AND new_cursor", "(new_cursor"),),
+        test_claim_heads.test_job_is_late_after_claims_with_and_without_a_gap,
+    ),
+    Mutation(
+        "a head stays alone only if it leaves no gap",
+        (Rewrite("lanes/claim_lane", "AND new_cursor - old_cursor = o_jobs", ""),),
+        test_claim_heads.test_job_is_late_after_claims_with_and_without_a_gap,
+    ),
+    Mutation(
         "a claim keeps its lane's kind of lock from being switched",
         (Rewrite("claiming/claim", "awa.rules, awa.bypassed_locks IN", "awa.rules IN"),),
         test_claim_heads.test_lanes_lock_is_not_taken_for_a_foreign_one,

@@ -1,6 +1,7 @@
 """Guards of the snapshot that decides a claim, of positions and of transaction ids."""
 
 from tests.concurrency import (
+    test_claim_heads,
     test_open_transactions,
 )
 from tests.concurrency.mutations.base import Mutation
@@ -107,7 +108,7 @@ MUTATIONS = (
             ),
             Rewrite(
                 "enqueueing/enqueue",
-                "SELECT job.id, job.id, own_txid,",
+                "SELECT job.id, job.id, p_txid,",
                 "SELECT job.id, job.id, pg_current_xact_id(),",
             ),
         ),
@@ -127,6 +128,6 @@ MUTATIONS = (
     Mutation(
         "the cursor never passes positions that aren't assigned yet",
         (Rewrite("lanes/claim_lane", "last_assigned + 1,", "last_assigned + 100,"),),
-        test_open_transactions.test_job_enqueued_after_a_claim_in_the_same_transaction_is_claimed,
+        test_claim_heads.test_cursor_never_passes_positions_that_are_not_yet_assigned,
     ),
 )

@@ -106,7 +106,7 @@ BEGIN
             p_plan.runtime, p_lane.lane_id, p_wanted, p_plan.claimed_at,
             p_deadline_at => p_plan.claimed_at + p_plan.deadline, p_ruled => true,
             p_has_rate => p_plan.has_rate, p_may_bypass => p_plan.may_bypass,
-            p_among => claimable.among);
+            p_among => claimable.among, p_slot => p_plan.slot);
         IF taken.o_jobs > 0 THEN
             p_wanted := p_wanted - taken.o_jobs;
             progress.jobs := progress.jobs + taken.o_jobs;

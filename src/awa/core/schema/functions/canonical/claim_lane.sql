@@ -2,9 +2,9 @@
 -- moves: available -> running
 -- index: ready_entries_waiting
 -- bound: p_limit rows, and the locked ones among them
--- params: the same parameters and results as in lanes/claim_lane.sql, with two exceptions. o_slot
---         is always null, because this storage has no partitions. p_may_bypass is ignored, because
---         this storage locks no lanes.
+-- params: the same parameters and results as in lanes/claim_lane.sql, with two exceptions. p_slot
+--         and o_slot are always null, because this storage has no partitions. p_may_bypass is
+--         ignored, because this storage locks no lanes.
 -- Call it only through awa.claim, which sets the planner's options.
 CREATE OR REPLACE FUNCTION awa.claim_lane(
     p_runtime uuid,
@@ -16,6 +16,7 @@ CREATE OR REPLACE FUNCTION awa.claim_lane(
     p_has_rate boolean DEFAULT false,
     p_may_bypass boolean DEFAULT true,
     p_among int8multirange DEFAULT NULL,
+    p_slot smallint DEFAULT NULL,
     OUT o_claim_no bigint,
     OUT o_seqs int8multirange,
     OUT o_jobs int,

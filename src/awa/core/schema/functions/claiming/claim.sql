@@ -48,6 +48,7 @@ BEGIN
            EXISTS (SELECT FROM awa.active_rules WHERE queues IS NULL OR p_queue = ANY (queues)),
            EXISTS (SELECT FROM awa.releases WHERE paused_at IS NOT NULL),
            EXISTS (SELECT FROM awa.bypassed_locks),
+           (SELECT ring.current_slot FROM awa.ring WHERE ring.sealed_txid IS NOT NULL),
            settings.paused,
            coalesce(settings.max_running, settings.rate_limit) IS NOT NULL,
            settings.rate_limit IS NOT NULL,
@@ -58,6 +59,7 @@ BEGIN
            has_rules,
            has_paused_release,
            plan.may_bypass,
+           plan.slot,
            is_paused,
            is_limited,
            plan.has_rate,
@@ -116,7 +118,8 @@ BEGIN
         taken := awa.claim_lane(
             p_runtime, lane.lane_id, wanted, plan.claimed_at,
             p_deadline_at => plan.claimed_at + plan.deadline,
-            p_ruled => false, p_has_rate => plan.has_rate, p_may_bypass => plan.may_bypass);
+            p_ruled => false, p_has_rate => plan.has_rate, p_may_bypass => plan.may_bypass,
+            p_slot => plan.slot);
         has_more := has_more OR taken.o_more;
         CONTINUE WHEN taken.o_jobs = 0;
         claimed_count := claimed_count + taken.o_jobs;

@@ -10,6 +10,9 @@
 --   late jobs     are below the cursor, but invisible in the head's snapshot `seen`. Their enqueue
 --                 committed after the cursor had passed them.
 --
+-- A lane is *settled* if its head shows that none of its jobs can wait in a closed slot. Its queries
+-- then open only the current slot: see awa.seal_closed_slots.
+--
 -- Before you change this function:
 -- - Keep the order of the phases, and don't merge their statements: each statement has a snapshot
 --   of its own. "Claim" in docs/internals/engine.md has an example.
@@ -28,6 +31,7 @@
 --   p_has_rate     whether the queue has a rate limit
 --   p_may_bypass   false if the caller has locked awa.bypassed_locks and found it empty
 --   p_among        the only positions to take (null: all). The jobs between them become pending.
+--   p_slot         the current slot, if the caller has found the closed slots sealed
 -- returns:
 --   o_claim_no     the number of this claim within its lane
 --   o_seqs         the claimed positions
@@ -48,6 +52,7 @@ CREATE OR REPLACE FUNCTION awa.claim_lane(
     p_has_rate boolean DEFAULT false,
     p_may_bypass boolean DEFAULT true,
     p_among int8multirange DEFAULT NULL,
+    p_slot smallint DEFAULT NULL,
     OUT o_claim_no bigint,
     OUT o_seqs int8multirange,
     OUT o_jobs int,
@@ -64,6 +69,8 @@ DECLARE
     old_pending int8multirange;
     old_snapshot pg_snapshot;        -- null if this is the lane's first claim
     old_was_alone boolean;           -- true if no job can be late: see phase 9
+    is_settled boolean;
+    only_slot smallint := p_slot;    -- the slot to search; null means all
 
     -- The state of the database
     last_assigned bigint;            -- the highest position that an enqueue has drawn
@@ -72,6 +79,7 @@ DECLARE
     last_known_txid xid8;            -- a transaction ID that this database has already reached
     txids_valid_from bigint;         -- lower positions predate a restore, and are always visible
     open_slot smallint;
+    can_settle boolean;              -- whether that snapshot shows all jobs of the closed slots
 
     -- The search for jobs
     locked_pending int8multirange;   -- the pending and late positions that this claim has locked
@@ -105,23 +113,35 @@ BEGIN
     -- 3. Read the head and take the snapshot. This statement begins after the lane's lock, so it
     -- sees the head of the previous claim. Each line of SELECT fills the same line of INTO. The
     -- last two lines are initial values, which saves an assignment for each.
-    SELECT coalesce(head.cursor, 0), coalesce(head.owed, '{}'), head.seen, head.alone,
-           ring.trusted_from, ring.last_txid, ring.current_slot,
-           pg_current_xact_id_if_assigned() IS NOT NULL, pg_current_snapshot(),
-           coalesce(head.cursor, 0), coalesce(head.owed, '{}'), coalesce(head.total, 0),
-           awa.unused_claim_no(p_lane, coalesce(head.claim_no, 0) + 1), p_limit, false
-      INTO old_cursor, old_pending, old_snapshot, old_was_alone,
-           txids_valid_from, last_known_txid, open_slot,
-           had_txid, claim_snapshot,
-           window_start, pending, lane_total,
-           o_claim_no, new_job_limit, o_diverted
-      FROM awa.ring
-      LEFT JOIN LATERAL (
-           SELECT claim.claim_no, claim.cursor, claim.seen, claim.owed, claim.total, claim.alone
-             FROM awa.lane_claims claim
-            WHERE claim.lane_id = p_lane
-            ORDER BY claim.claim_no DESC
-            LIMIT 1) head ON true;
+    -- A settled head is followed only by heads in its own slot, so it is the newest of all slots.
+    -- If the current slot has no such head, a second pass reads all slots.
+    LOOP
+        SELECT coalesce(head.cursor, 0), coalesce(head.owed, '{}'), head.seen, head.alone,
+               ring.current_slot = only_slot AND isempty(head.owed)
+                   AND head.cursor > ring.sealed_seq
+                   AND pg_snapshot_xmin(head.seen) > ring.sealed_txid,
+               pg_snapshot_xmin(pg_current_snapshot()) > ring.sealed_txid,
+               ring.trusted_from, ring.last_txid, ring.current_slot,
+               pg_current_xact_id_if_assigned() IS NOT NULL, pg_current_snapshot(),
+               coalesce(head.cursor, 0), coalesce(head.owed, '{}'), coalesce(head.total, 0),
+               awa.unused_claim_no(p_lane, coalesce(head.claim_no, 0) + 1), p_limit, false
+          INTO old_cursor, old_pending, old_snapshot, old_was_alone,
+               is_settled,
+               can_settle,
+               txids_valid_from, last_known_txid, open_slot,
+               had_txid, claim_snapshot,
+               window_start, pending, lane_total,
+               o_claim_no, new_job_limit, o_diverted
+          FROM awa.ring
+          LEFT JOIN LATERAL (
+               SELECT claim.claim_no, claim.cursor, claim.seen, claim.owed, claim.total, claim.alone
+                 FROM awa.lane_claims claim
+                WHERE claim.lane_id = p_lane AND awa.is_in_slot(claim.slot, only_slot)
+                ORDER BY claim.claim_no DESC
+                LIMIT 1) head ON true;
+        EXIT WHEN is_settled OR only_slot IS NULL;
+        only_slot := NULL;
+    END LOOP;
     IF has_pause_points THEN
         PERFORM awa.pause_point('claim.after_snapshot');
     END IF;
@@ -137,7 +157,7 @@ BEGIN
     -- 4. Lock pending and late jobs. They go first because they are the oldest.
     IF old_was_alone IS NOT TRUE AND old_snapshot IS NOT NULL THEN
         pending := pending + awa.late_positions(p_lane, old_cursor, old_snapshot, claim_snapshot,
-                                                txids_valid_from);
+                                                txids_valid_from, only_slot);
     END IF;
     IF p_among IS NOT NULL THEN
         -- The cursor passes all given positions, and the jobs between them stay pending.
@@ -163,7 +183,7 @@ BEGIN
        AND window_end IS NULL THEN
         IF (SELECT tombstone.last_seq >= window_start
               FROM awa.ready_tombstones tombstone
-             WHERE tombstone.lane_id = p_lane
+             WHERE tombstone.lane_id = p_lane AND awa.is_in_slot(tombstone.slot, only_slot)
              ORDER BY tombstone.first_seq DESC
              LIMIT 1) THEN
             SELECT o_start, o_end, o_dead
@@ -191,7 +211,7 @@ BEGIN
                        OR entry.parent_step IS NOT NULL AS is_keyed,
                    awa.claim_changes_key(entry.unique_key) AS changes_key
               FROM awa.ready_entries entry
-             WHERE entry.lane_id = p_lane
+             WHERE entry.lane_id = p_lane AND awa.is_in_slot(entry.slot, only_slot)
                AND entry.lane_seq >= window_start
                AND entry.lane_seq < coalesce(window_end, 9223372036854775807)
                -- Leave jobs that committed after phase 3, or the next claim would take them
@@ -214,11 +234,13 @@ BEGIN
     END;
     IF o_jobs = 0 THEN
         -- Polling an idle lane writes nothing. All lanes share one sequence, so the head is still
-        -- renewed when its cursor has fallen 5,000 positions behind.
+        -- renewed when its cursor has fallen 5,000 positions behind, or if that settles the lane.
         IF new_job_limit = p_limit                       -- no pending job was locked
            AND pending = old_pending
            AND window_start = old_cursor AND NOT o_more  -- no tombstones need to be passed
-           AND new_cursor - old_cursor < 5000 THEN
+           AND new_cursor - old_cursor < 5000
+           AND (only_slot IS NULL AND p_slot = open_slot AND can_settle AND isempty(pending)
+                AND new_cursor > old_cursor) IS NOT TRUE THEN
             o_more := CASE WHEN isempty(pending) THEN false ELSE NULL END;
             RETURN;
         END IF;
@@ -230,7 +252,12 @@ BEGIN
     -- session may roll back, so the job becomes pending.
     IF new_cursor - window_start <> o_jobs THEN
         pending := pending + awa.passed_over(p_lane, window_start, new_cursor, o_seqs, o_jobs,
-                                             claim_snapshot, txids_valid_from);
+                                             claim_snapshot, txids_valid_from, only_slot);
+        -- Under load, the positions after the last job belong to enqueues that are about to
+        -- commit. Stop before them, because a new job is much cheaper to claim than a late one.
+        IF (o_jobs > 0 OR new_job_limit < p_limit) AND isempty(pending) AND tombstoned IS NULL THEN
+            new_cursor := coalesce(last_locked + 1, window_start);
+        END IF;
     END IF;
     IF o_jobs < new_job_limit AND NOT isempty(pending) AND NOT o_more THEN
         o_more := NULL;  -- the only jobs left are locked by other sessions
@@ -274,24 +301,28 @@ BEGIN
     END IF;
 
     -- 9. Append the new head. This is what makes the jobs running.
-    IF o_jobs > 0 AND o_slot IS NOT NULL THEN
-        INSERT INTO awa.lane_claims
-               (lane_id, claim_no, runtime_id, claimed_at, deadline_at,
-                slot, seqs, jobs, keyed,
-                cursor, owed, seen, total,
-                alone)
-        VALUES (p_lane, o_claim_no, p_runtime, p_claimed_at, p_deadline_at,
-                o_slot, o_seqs, o_jobs, nullif(keyed_positions * o_seqs, '{}'),
-                new_cursor, pending, claim_snapshot, lane_total + o_jobs,
-                -- The claim was alone if it got its ID after the snapshot, and all lower IDs had
-                -- ended by then. Higher IDs draw positions beyond the cursor, so none can be late.
-                NOT had_txid AND pg_current_xact_id() = pg_snapshot_xmin(claim_snapshot));
-    ELSIF o_jobs > 0 THEN
+    IF o_jobs > 0 AND o_slot IS NULL THEN
         PERFORM awa.append_heads(p_runtime, p_lane, o_claim_no, o_seqs, new_cursor, claim_snapshot,
                                  pending, lane_total + o_jobs, p_claimed_at, p_deadline_at);
-    ELSIF new_cursor <> old_cursor OR pending <> old_pending THEN
-        PERFORM awa.append_empty_head(p_lane, o_claim_no, open_slot, new_cursor, claim_snapshot,
-                                      pending, lane_total, p_claimed_at);
+    ELSIF o_jobs > 0 OR new_cursor <> old_cursor OR pending <> old_pending THEN
+        -- A head without jobs only stores a new cursor or new pending positions.
+        INSERT INTO awa.lane_claims
+               (lane_id, claim_no, claimed_at,
+                runtime_id, deadline_at,
+                slot,
+                seqs, jobs, keyed,
+                cursor, owed, seen, total,
+                alone)
+        VALUES (p_lane, o_claim_no, p_claimed_at,
+                CASE WHEN o_jobs > 0 THEN p_runtime END, CASE WHEN o_jobs > 0 THEN p_deadline_at END,
+                CASE WHEN o_jobs > 0 THEN o_slot ELSE open_slot END,
+                o_seqs, o_jobs, nullif(keyed_positions * o_seqs, '{}'),
+                new_cursor, pending, claim_snapshot, lane_total + o_jobs,
+                -- No job can be late if none could be before, and the cursor passes only its jobs.
+                (old_was_alone AND new_cursor - old_cursor = o_jobs)
+                -- Or the claim got its ID after the snapshot, and all lower IDs had ended by then.
+                -- Higher IDs draw positions beyond the cursor.
+                OR (NOT had_txid AND pg_current_xact_id() = pg_snapshot_xmin(claim_snapshot)));
     END IF;
 END $$;
 
@@ -377,18 +408,4 @@ BEGIN
     IF keyed_positions IS NOT NULL THEN
         PERFORM awa.follow_claimed(p_lane, keyed_positions);
     END IF;
-END $$;
-
--- Appends a head without jobs, which only stores a new cursor or new pending positions (phase 9).
--- bound: one row
-CREATE OR REPLACE FUNCTION awa.append_empty_head(
-    p_lane int, p_claim_no bigint, p_slot smallint, p_cursor bigint, p_snapshot pg_snapshot,
-    p_pending int8multirange, p_total bigint, p_claimed_at timestamptz) RETURNS void
-LANGUAGE plpgsql VOLATILE AS $$
-BEGIN
-    INSERT INTO awa.lane_claims
-           (lane_id, claim_no, claimed_at, slot, seqs, jobs,
-            cursor, owed, seen, total)
-    VALUES (p_lane, p_claim_no, p_claimed_at, p_slot, '{}', 0,
-            p_cursor, p_pending, p_snapshot, p_total);
 END $$;

@@ -1,6 +1,12 @@
--- The helpers of awa.claim_lane, in the order of its phases. They share two parameters: p_snap is
--- the claim's snapshot, and positions below p_trusted are always visible, because they predate a
--- restore.
+-- The helpers of awa.claim_lane, in the order of its phases. They share three parameters: p_snap is
+-- the claim's snapshot, positions below p_trusted are always visible, because they predate a
+-- restore, and p_slot is the only slot to search (null: all).
+
+-- Returns whether a row is in the slot to search. It is inlined, so that a generic plan opens only
+-- that partition.
+CREATE OR REPLACE FUNCTION awa.is_in_slot(p_row_slot smallint, p_slot smallint) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN p_row_slot BETWEEN coalesce(p_slot, 0) AND coalesce(p_slot, 32767);
 
 -- Returns the positions of late jobs (phase 4). They are below the cursor, and their transactions
 -- were running when the cursor passed them but have ended since.
@@ -11,7 +17,7 @@
 -- narrow range, and reading the lane's history.
 CREATE OR REPLACE FUNCTION awa.late_positions(
     p_lane int, p_cursor bigint, p_seen pg_snapshot, p_snap pg_snapshot,
-    p_trusted bigint) RETURNS int8multirange
+    p_trusted bigint, p_slot smallint DEFAULT NULL) RETURNS int8multirange
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     old_xmax constant xid8 := pg_snapshot_xmax(p_seen);
@@ -27,7 +33,8 @@ BEGIN
         END IF;
         PERFORM FROM awa.ready_entries k
           WHERE k.lane_id = p_lane AND k.txid >= old_xmax AND k.txid < new_xmax
-            AND k.lane_seq < p_cursor ORDER BY k.txid LIMIT 1;
+            AND k.lane_seq < p_cursor AND awa.is_in_slot(k.slot, p_slot)
+          ORDER BY k.txid LIMIT 1;
         IF NOT FOUND THEN
             RETURN late;
         END IF;
@@ -49,12 +56,13 @@ BEGIN
         SELECT r.lane_seq FROM unnest(ended_txids) e CROSS JOIN LATERAL (
             SELECT k.lane_seq FROM awa.ready_entries k
              WHERE k.lane_id = p_lane AND k.txid = e AND k.lane_seq < p_cursor
-               AND (k.lane_seq >= p_trusted) IS TRUE OFFSET 0) r
+               AND (k.lane_seq >= p_trusted) IS TRUE AND awa.is_in_slot(k.slot, p_slot) OFFSET 0) r
         UNION ALL
         SELECT r.lane_seq FROM gaps g CROSS JOIN LATERAL (
             SELECT k.lane_seq FROM awa.ready_entries k
              WHERE k.lane_id = p_lane AND k.txid > g.after AND k.txid < g.before
-               AND k.lane_seq < p_cursor AND (k.lane_seq >= p_trusted) IS TRUE OFFSET 0) r
+               AND k.lane_seq < p_cursor AND (k.lane_seq >= p_trusted) IS TRUE
+               AND awa.is_in_slot(k.slot, p_slot) OFFSET 0) r
     )
     SELECT coalesce(range_agg(int8range(lane_seq, lane_seq + 1)), '{}') INTO late FROM late_jobs;
     IF isempty(late) THEN
@@ -206,7 +214,7 @@ END $$;
 -- bound: the window
 CREATE OR REPLACE FUNCTION awa.passed_over(
     p_lane int, p_from bigint, p_to bigint, p_taken int8multirange, p_taken_count int,
-    p_snap pg_snapshot, p_trusted bigint)
+    p_snap pg_snapshot, p_trusted bigint, p_slot smallint)
 RETURNS int8multirange
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
@@ -215,6 +223,7 @@ DECLARE
 BEGIN
     SELECT count(*) INTO visible_count FROM awa.ready_entries r
      WHERE r.lane_id = p_lane AND r.lane_seq >= p_from AND r.lane_seq < p_to
+       AND awa.is_in_slot(r.slot, p_slot)
        AND (r.lane_seq < p_trusted OR pg_visible_in_snapshot(r.txid, p_snap));
     IF visible_count = p_taken_count THEN
         RETURN '{}';

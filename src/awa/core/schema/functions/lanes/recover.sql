@@ -32,6 +32,7 @@ BEGIN
                                        ORDER BY t.first_seq DESC LIMIT 1), -1) < r.lane_seq), '{}')
       FROM awa.lane_heads h CROSS JOIN awa.ring g;
     UPDATE awa.ring SET trusted_from = high + 1, last_txid = pg_current_xact_id(),
+           sealed_txid = NULL, sealed_seq = NULL,
            system_identifier = (SELECT s.system_identifier FROM pg_control_system() s);
     RETURN true;
 END $$;

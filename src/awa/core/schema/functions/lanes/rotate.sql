@@ -13,6 +13,7 @@ DECLARE
 BEGIN
     PERFORM awa.require_read_committed();
     PERFORM awa.begin_ring_read();
+    PERFORM awa.seal_closed_slots();
     UPDATE awa.ring SET last_txid = pg_current_xact_id() WHERE one RETURNING * INTO ring;
     IF awa.slot_is_empty(ring.current_slot) THEN
         UPDATE awa.ring SET opened_at = now_ WHERE one;
@@ -32,8 +33,36 @@ BEGIN
     -- A new statement, because the slot may have been retired after that one began.
     IF NOT EXISTS (SELECT FROM awa.ring_slots s WHERE s.slot = next_slot AND s.retired_txid IS NULL)
         THEN RETURN 'blocked'; END IF;
-    UPDATE awa.ring SET current_slot = next_slot, opened_at = now_ WHERE one;
+    UPDATE awa.ring SET current_slot = next_slot, opened_at = now_, sealed_txid = NULL,
+           sealed_seq = NULL
+     WHERE one;
     RETURN 'rotated';
+END $$;
+
+-- Seals the closed slots once no job can enter them any more, so that claims can leave them out.
+-- bound: once per rotation, pg_stat_activity and a lock request for each slot
+-- A statement writes into the slot that its snapshot shows as current. If it waits for a lock, that
+-- can be long after the rotation. Nothing here relies on when a writer gets its transaction ID.
+CREATE OR REPLACE FUNCTION awa.seal_closed_slots() RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    ring awa.ring;
+BEGIN
+    -- 1. The rotation has committed. Its transaction was last_txid, or ended before that one did.
+    SELECT * INTO ring FROM awa.ring g FOR UPDATE;
+    IF ring.sealed_txid IS NOT NULL OR ring.last_txid = pg_current_xact_id() THEN RETURN; END IF;
+    -- 2. Every snapshot shows it, so nobody begins to write into a closed slot.
+    PERFORM pg_stat_clear_snapshot();
+    IF awa.is_pinned(ring.last_txid, clock_timestamp()) THEN RETURN; END IF;
+    -- 3. Those that have written there have ended, except perhaps this transaction.
+    IF EXISTS (SELECT FROM awa.ring_slots s
+                WHERE s.slot <> ring.current_slot AND awa.has_writers(s.slot)) THEN
+        RETURN;
+    END IF;
+    UPDATE awa.ring
+       SET sealed_txid = greatest(pg_snapshot_xmax(pg_current_snapshot()), pg_current_xact_id()),
+           sealed_seq = coalesce(pg_sequence_last_value('awa.job_positions'), 0)
+     WHERE one;
 END $$;
 
 -- Returns whether the ring can rotate early, and still find an empty slot for each rotation by age.
