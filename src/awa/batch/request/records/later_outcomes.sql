@@ -8,7 +8,7 @@ SELECT m.queue, m.paused_at FROM awa.queue_meta m WHERE m.queue = ANY (%(queues)
 -- name: since
 -- Counts the jobs that an operation changed by what became of them, and failed ones by cause.
 -- index: batch_operation_blocks, deferred_jobs and finished_jobs primary keys
--- bound: the items of the operation, the running jobs, and sample_max calls of awa.find_job
+-- bound: the items of the operation, the running jobs, and sample_max jobs of awa.job_places
 -- params: id, sample_max, unretried (the fate of failed jobs without a newer error)
 -- Jobs in lanes are slow to look up, so they are sampled. `weight` is the number of jobs that a
 -- sampled one represents. Running jobs are too few for a sample. Those that a worker has claimed
@@ -43,11 +43,11 @@ WITH changed AS MATERIALIZED (  -- of a rerun, the copies
                 ELSE 'available' END, NULL, c.queue, 1
       FROM claimed c
     UNION ALL
-    -- awa.find_job takes a new snapshot, in which a worker may have claimed the job.
-    SELECT s.job_id, s.processed_at, CASE j.state WHEN 'running' THEN 'available' ELSE j.state END,
-           j.errors -> -1, j.queue,
+    SELECT s.job_id, s.processed_at, j.state, j.errors -> -1, j.queue,
            (SELECT greatest(count(*) / %(sample_max)s::float8, 1) FROM placed WHERE state IS NULL)
-      FROM sample s LEFT JOIN LATERAL awa.find_job(s.job_id) j ON true
+      FROM sample s FULL JOIN (SELECT * FROM awa.job_places
+                                WHERE id = ANY (ARRAY(SELECT job_id FROM sample)) OFFSET 0) j
+        ON j.id = s.job_id
 ), fates AS (
     SELECT j.job_id, j.error, j.queue, j.weight,
            CASE WHEN j.state = 'failed' AND (j.error ->> 'at')::timestamptz <= j.processed_at
