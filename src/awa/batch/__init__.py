@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from awa.batch.preview.advice.unpreviewed import of_job as consequences_of_job
     from awa.batch.preview.advice.unpreviewed import of_rule as consequences_of_rule
     from awa.batch.preview.outline import outline as preview_outline
-    from awa.batch.preview.preview import PreviewOptions
     from awa.batch.preview.preview import preview_jobs as preview_operation
     from awa.batch.request.approval import in_words as approval_in_words
     from awa.batch.request.consequences.change import skipped_by_rules
@@ -53,7 +52,7 @@ else:
             "awa.batch.kinds.effects": ["Effect"],
             "awa.batch.operation": ["throttle_in_words"],
             "awa.batch.preview.outline": ["outline as preview_outline"],
-            "awa.batch.preview.preview": ["PreviewOptions", "preview_jobs as preview_operation"],
+            "awa.batch.preview.preview": ["preview_jobs as preview_operation"],
             "awa.batch.preview.advice.running_jobs": ["THREAD_GOES_ON"],
             "awa.batch.preview.advice.taken_jobs": [
                 "from_queue as jobs_taken_from_queue",
@@ -88,7 +87,6 @@ __all__ = [
     "Move",
     "ParsedOperation",
     "PlanDrifted",
-    "PreviewOptions",
     "Result",
     "Times",
     "approval_in_words",

@@ -360,7 +360,8 @@ async def preview_missing(
             missing, with_rivals=with_rivals, **limits
         )
     else:
-        request = ParsedOperation.parse(**stored)
+        options = {"plan_limits": limits.pop("plan_limits", None)}
+        request = ParsedOperation.parse(**stored).with_options(options)
         preview = await preview_jobs(
             missing, request, masked_filter=masked_filter, with_rivals=with_rivals, **limits
         )

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from operator import itemgetter
-from typing import Any, Final, NotRequired, Unpack, cast
+from typing import Any, Final, NotRequired, cast
 from uuid import UUID, uuid4
 
 from psycopg.types.json import Jsonb
@@ -136,7 +136,7 @@ async def preview(
     filter: Any,
     *,
     settings: Settings | None = None,
-    **options: Unpack[batch.PreviewOptions],  # quoted, so that previews load on first use
+    **time_limit: Any,
 ) -> RulePreview:
     """Count and sample the jobs of a rule. Raises ValidationError and TooSlow."""
     rule = Rule.parse(action, spec, filter)
@@ -149,7 +149,7 @@ async def preview(
         (action, rule.spec.to_json()) if has_noops else ("set_priority", {"priority": 1})
     )
     operation = batch.ParsedOperation.parse(kind, rule.filter, bulk_spec)
-    bulk_preview = await batch.preview_operation(databases, operation, rule=rule.spec, **options)
+    bulk_preview = await batch.preview_operation(databases, operation, rule=rule.spec, **time_limit)
     predicate = compile_filter(rule.filter)
     running = run.statement("rules/running").format(filter=predicate.sql)
     counted = await _each(databases, lambda conn: run.rows_of(conn, running, predicate.params))

@@ -24,6 +24,7 @@ from awa.batch.kinds.base import KINDS
 from awa.batch.kinds.undo import undo_spec
 from awa.batch.operation import OperationState, operation_changes
 from awa.batch.preview.preview import preview
+from awa.batch.request.options import PACE_LABELS
 from awa.batch.run import retention
 from awa.batch.submit.continuation import preview_continuation, submit_continuation
 from awa.batch.submit.submit import confirm_hold, submit
@@ -93,8 +94,12 @@ async def check_may_continue(request: Request, target: Target, operation_id: str
 
 def options_of(request: Request, **options: Any) -> dict[str, Any]:
     """Return the options of a submission, with the caller and the server's limits for plans."""
-    limits = served(request).settings.plan_limits
-    return options | {"actor": actor_of(request).name, "plan_limits": limits}
+    return options | {"actor": actor_of(request).name} | limits_of(request)
+
+
+def limits_of(request: Request) -> dict[str, Any]:
+    """Return the server's limits for plans, as the option of a preview."""
+    return {"plan_limits": served(request).settings.plan_limits}
 
 
 @router.post("/preview", summary="Preview an operation", response_model=Preview)
@@ -103,8 +108,7 @@ async def preview_operation(request: Request, body: PreviewRequest) -> rows.Prev
     """Count and sample the jobs that an operation would change. Changes nothing."""
     job_filter = await off_loop(request, lambda: JobFilter.parse(body.filter))
     async with target_of(request, Use.SEARCH) as target:
-        limits = served(request).settings.plan_limits
-        return await preview(target, body.op_kind, job_filter, body.spec, plan_limits=limits)
+        return await preview(target, body.op_kind, job_filter, body.spec, **limits_of(request))
 
 
 @router.post(
@@ -194,17 +198,14 @@ async def change_operation(
 
 def _pace(body: OperationChange) -> dict[str, Any]:
     """Return the new rate and priority. Raises `ValidationError` if nothing would change."""
-    changed_fields = body.model_fields_set & {"max_rows_per_second"}
-    changed_fields |= {"priority"} if body.priority is not None else set()
-    if not changed_fields and body.state is None:
-        raise invalid_field("state", "is required unless you pass max_rows_per_second or priority")
-    if changed_fields and body.state == "cancelling":
-        raise invalid_field(min(changed_fields), "can't be combined with a cancellation")
-    return (
-        operation_changes(**{name: getattr(body, name) for name in changed_fields})
-        if changed_fields
-        else {}
-    )
+    changes = body.model_dump(include=body.model_fields_set & PACE_LABELS.keys())
+    if body.priority is None:
+        changes.pop("priority", None)
+    if not changes and body.state is None:
+        raise invalid_field("state", f"is required unless you pass {' or '.join(PACE_LABELS)}")
+    if changes and body.state == "cancelling":
+        raise invalid_field(min(changes), "can't be combined with a cancellation")
+    return changes and operation_changes(**changes)
 
 
 @router.delete("", summary="Purge", response_model=Purged)
@@ -252,9 +253,7 @@ _AS_BEFORE = ContinueRequest()
 async def preview_of_continuation(request: Request, id: OperationId) -> rows.Preview:
     """Count and sample the jobs that a continuation would change. Changes nothing."""
     async with target_of(request, Use.SEARCH) as target:
-        return await preview_continuation(
-            target, id, plan_limits=served(request).settings.plan_limits
-        )
+        return await preview_continuation(target, id, **limits_of(request))
 
 
 @router.post(
@@ -298,10 +297,9 @@ async def preview_of_undo(
     Changes nothing. Returns 409 if the operation can't be undone.
     """
     job_filter = await off_loop(request, lambda: JobFilter.parse(body.filter))
-    limits = served(request).settings.plan_limits
     async with target_of(request, Use.SEARCH) as target:
         return await preview_undo(
-            target, id, job_filter, also_ran=body.also_ran, plan_limits=limits
+            target, id, job_filter, also_ran=body.also_ran, **limits_of(request)
         )
 
 
@@ -342,9 +340,7 @@ _UNPLANNED = MissingRequest()
 async def preview_missing(request: Request, id: OperationId) -> rows.Preview:
     """Preview a fleet's operation in the databases that it lists as `missing`."""
     async with target_of(request, Use.SEARCH) as target:
-        return await service.preview_missing(
-            target, id, plan_limits=served(request).settings.plan_limits
-        )
+        return await service.preview_missing(target, id, **limits_of(request))
 
 
 @router.post(

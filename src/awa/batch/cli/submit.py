@@ -23,6 +23,7 @@ from awa.batch.kinds.base import KINDS
 from awa.batch.preview import preview as previews
 from awa.batch.preview.outline import leaving_out, with_fixed_search
 from awa.batch.request import approval, wording
+from awa.batch.request.options import PREVIEWED
 from awa.batch.request.plan import Count, ParsedOperation
 from awa.batch.request.records import held_jobs
 from awa.batch.request.records.short_ids import short
@@ -46,7 +47,6 @@ from awa.toolkit.cli.values import checked_object
 _EXAMPLE: Final = next(iter(KINDS.values()))
 # With --yes, nobody is there to repeat the command if older jobs begin to match.
 PREVIEWS_MAX: Final = 3
-_PREVIEWED: Final[Sequence[str]] = ("max_jobs", "max_rows_per_second", "priority", "hold_jobs")
 _IN_DOUBT: Final = "Interrupted. It may have been submitted; check with: awa bulk list"
 
 OpKind = Annotated[
@@ -88,8 +88,7 @@ def preview(
 
 def preview_operation(context: typer.Context, operation: ParsedOperation) -> None:
     """Run the preview of an operation as a command."""
-    work = partial(show_operation, context, operation=operation)
-    run(context, work)
+    run(context, partial(show_operation, context, operation=operation))
 
 
 async def show_operation(
@@ -97,7 +96,7 @@ async def show_operation(
 ) -> None:
     """Show the preview of an operation, and the command that submits it."""
     session.if_interrupted = "Interrupted. Nothing was changed."
-    limits = {name: context.params[name] for name in _PREVIEWED if name in context.params}
+    limits = {name: context.params[name] for name in PREVIEWED if name in context.params}
     summary = await preview_of(session, operation.with_options(limits))
     save_unmatched(context, session.out, summary)
     command = submit_command(context, operation, summary["spec"])

@@ -24,7 +24,7 @@ from awa.core.options import RUN_AT_FIRST, RUN_AT_LAST
 from awa.core.pydantic_errors import checked_by, field_problems
 from awa.core.query.filter import JobFilter
 from awa.core.states import TERMINAL_STATES, WAITING_STATES, JobState
-from awa.core.units.formatting import exact_span, plural, quantity, with_zone
+from awa.core.units.formatting import exact_span, quantity, with_zone
 
 NO_UNDO: Final = "This can't be undone."
 UNDO: Final = "undo"
@@ -98,11 +98,6 @@ def past_warnings(run_at: datetime | None, spread_s: float | None) -> list[str]:
         return []
     when = f"from now on{spread_words(spread_s)}" if spread_s else "immediately"
     return [f"{with_zone(run_at)} is in the past, so the jobs become due {when}."]
-
-
-def tag_words(tags: list[str]) -> str:
-    """Return "the tag acme" or "the tags acme, import"."""
-    return f"the {plural('tag', len(tags))} {', '.join(tags)}"
 
 
 class Verb(NamedTuple):

@@ -4,9 +4,10 @@ from typing import Any, ClassVar
 
 from psycopg.types.json import Jsonb
 
-from awa.batch.kinds.base import Kind, Tags, register, tag_words
+from awa.batch.kinds.base import Kind, Tags, register
 from awa.batch.kinds.changes import Changes
 from awa.batch.kinds.effects import Effect, values
+from awa.core.units.formatting import plural
 
 
 @register
@@ -32,4 +33,4 @@ class RemoveTags(Kind):
         return {"changes": Jsonb({"without_tags": self.tags})}
 
     def target(self) -> str:
-        return f"of {tag_words(self.tags)}"
+        return f"of the {plural('tag', len(self.tags))} {', '.join(self.tags)}"

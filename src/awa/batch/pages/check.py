@@ -21,7 +21,6 @@ from awa.batch.pages import python_code, turn_field
 from awa.batch.pages.form import (
     OPTION_FIELDS,
     OTHER_JOBS_FIELD,
-    PRIORITY_FIELD,
     REASON_FIELD,
     read_pace,
     trial_option,
@@ -29,6 +28,7 @@ from awa.batch.pages.form import (
 from awa.batch.pages.turn_field import TURN_FIELD
 from awa.batch.preview.outline import Outline, jobs_to_change, outline
 from awa.batch.request import holds, wording
+from awa.batch.request.options import PACE_LABELS, PREVIEWED
 from awa.batch.request.plan import Count, Plan, PlanExpired, PlanSubject, tokens_in
 from awa.batch.request.rivals import TurnUndecided
 from awa.batch.request.trial import KINDS_WITHOUT_RUNS
@@ -141,6 +141,9 @@ class Refusal:
     problems: dict[str, str] = field(default_factory=dict)
 
 
+NOT_SUBMITTED: Final = Refusal()
+
+
 async def check(target: Target, spec: Kind, preview: Callable[[], Awaitable[Preview]]) -> Check:
     """Preview an operation, and add warnings and consequences.
 
@@ -237,6 +240,7 @@ def form_context(
         "lapsed": refusal.lapsed,
         "form_problems": refusal.problems,
         "options": {name: (form or kept).get(name, "") for name in OPTION_FIELDS},
+        "pace_labels": PACE_LABELS,
         "can_try": check is not None and check.preview["op_kind"] not in KINDS_WITHOUT_RUNS,
         "turn": form.get(TURN_FIELD) if form else "",
         "rivals_field": check and check.rivals and turn_field.write(check.rivals),
@@ -253,9 +257,9 @@ def _options(form: Form, subject: PlanSubject, plan: Plan) -> tuple[Row, dict[st
     problems: dict[str, str] = {}
     try:
         options |= read_pace(form)
-        options[PRIORITY_FIELD] = options[PRIORITY_FIELD] or PRIORITY_DEFAULT
+        options["priority"] = options["priority"] or PRIORITY_DEFAULT
         options["trial"] = trial_option(form, subject.op_kind)
-        options |= turn_field.options(form, options[PRIORITY_FIELD])
+        options |= turn_field.options(form, options["priority"])
     except ValidationError as error:
         problems |= {problem.field: problem.message for problem in error.fields}
     if not console.is_confirmed(form, plan.count.changing):
@@ -264,12 +268,6 @@ def _options(form: Form, subject: PlanSubject, plan: Plan) -> tuple[Row, dict[st
 
 
 _PLAIN: Final[Mapping[str, Any]] = {}
-_DEFAULT_OPTIONS: Final = {
-    "priority": PRIORITY_DEFAULT,
-    "max_rows_per_second": None,
-    "max_jobs": None,
-    "hold_jobs": None,
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -395,7 +393,7 @@ def _changed_options(operation: Mapping[str, Any]) -> Row:
     }
     return {name: value for name, value in options.items() if value} | {
         name: operation[name]
-        for name, default in _DEFAULT_OPTIONS.items()
+        for name, default in ({"priority": PRIORITY_DEFAULT} | PREVIEWED).items()  # priority first
         if operation.get(name, default) != default
     }
 

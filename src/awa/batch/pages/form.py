@@ -14,8 +14,8 @@ from typing import Any, Final
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.kinds.effects import Effect
 from awa.batch.request import holds
+from awa.batch.request.options import PACE_LABELS, checked
 from awa.batch.request.trial import new_trial, read_trial
-from awa.core.checks import check_priority, check_rows_per_second
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.query.filter import JobFilter
 from awa.core.query.searching import search, search_text
@@ -25,14 +25,12 @@ from awa.core.units import times
 from awa.core.units.numbers import whole_number
 from awa.toolkit.http.forms import Form
 
-RATE_FIELD: Final = "max_rows_per_second"
-PRIORITY_FIELD: Final = "priority"
 TRIAL_FIELDS: Final = ("trial", "min_success")
 REASON_FIELD: Final = "reason"
 OTHER_JOBS_FIELD: Final = "other_jobs"
 HOLD_FIELD: Final = "hold"
 """The operator's choice for the checkbox `hold_jobs`: "on" or "off"."""
-OPTION_FIELDS: Final = (REASON_FIELD, RATE_FIELD, PRIORITY_FIELD, *TRIAL_FIELDS, HOLD_FIELD)
+OPTION_FIELDS: Final = (REASON_FIELD, *PACE_LABELS, *TRIAL_FIELDS, HOLD_FIELD)
 """The fields of the last step that each later preview keeps, also that of the dead letters."""
 PRIVATE_FIELDS: Final = ("edit_args.set", "signal.payload")
 """These may contain secrets, so they are never part of a URL."""
@@ -40,12 +38,9 @@ PRIVATE_FIELDS: Final = ("edit_args.set", "signal.payload")
 
 def read_pace(form: Form) -> dict[str, Any]:
     """Return the rate and the priority of the form, or None if empty. Raises ValidationError."""
-    rate = _whole(form, RATE_FIELD)
-    priority = _whole(form, PRIORITY_FIELD)
-    return {
-        RATE_FIELD: None if rate is None else check_rows_per_second(rate, field=RATE_FIELD),
-        PRIORITY_FIELD: None if priority is None else check_priority(priority),
-    }
+    numbers = {name: _whole(form, name) for name in PACE_LABELS}
+    checked({name: number for name, number in numbers.items() if number is not None})
+    return numbers
 
 
 def trial_option(form: Form, op_kind: str) -> dict[str, float] | None:

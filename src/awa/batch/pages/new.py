@@ -12,7 +12,7 @@ from typing import Any, Final
 from fastapi import APIRouter, Request, Response
 
 from awa.batch import fleet
-from awa.batch.api.operations import check_may_submit
+from awa.batch.api.operations import check_may_submit, limits_of
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.kinds.effects import Effect
 from awa.batch.pages import check as pages
@@ -25,7 +25,7 @@ from awa.batch.preview.preview import preview
 from awa.batch.request import approval, wording
 from awa.batch.request.plan import ParsedOperation
 from awa.batch.rows import Operation, Preview
-from awa.batch.submit.submit import submit
+from awa.batch.submit.submit import submit_request
 from awa.core.db.reading import bounded
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.query.advising import near_matches, reruns
@@ -41,7 +41,6 @@ from awa.toolkit.console.pages import PageRoute, go, go_to
 from awa.toolkit.console.render import render
 from awa.toolkit.fleet import Target
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import served
 from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.forms import Form, read_form
 from awa.toolkit.http.shares import Use
@@ -51,7 +50,6 @@ _GROWTH_FIELD: Final = "accept_growth"
 _LETTERS_FIELD: Final = "dead_letters"
 _DEAD: Final = "in dead letters"
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
-_NOT_SUBMITTED: Final = Refusal()
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
@@ -107,27 +105,20 @@ async def submit_operation(request: Request) -> Response:
         return await _page(request, operation, form=form, refusal=Refusal(422))
     try:
         spec = operation.spec.to_json()
-        subject = ParsedOperation.parse(operation.op_kind, operation.filter, spec).subject
+        parsed = ParsedOperation.parse(operation.op_kind, operation.filter, spec)
     except ValidationError:  # the preview repeats it beside the field
         return await _page(request, operation, form=form, refusal=Refusal(422))
-    check_may_submit(request, subject.op_kind)
+    check_may_submit(request, parsed.spec.name)
 
     async def submit_with(target: Target, **options: Any) -> Operation:
-        job_filter = subject.filter
         if _GROWTH_FIELD in form:
             options["plan_limits"] = replace(options["plan_limits"], drift_percent=100)
-        return await submit(
-            target,
-            subject.op_kind,
-            job_filter,
-            subject.spec,
-            allow_all=job_filter.is_empty(),
-            **options,
-        )
+        options["allow_all"] = parsed.filter.is_empty()
+        return await submit_request(target, parsed.with_options(options))
 
     next_url = _letters_url(request, operation) if _LETTERS_FIELD in form else None
     with approval.counted_with(operation.other_jobs):
-        outcome = await submit_checked(request, form, subject, submit_with, next_url)
+        outcome = await submit_checked(request, form, parsed.subject, submit_with, next_url)
     if isinstance(outcome, Response):
         return outcome
     return await _page(request, operation, form=form, refusal=outcome)
@@ -144,7 +135,7 @@ async def _page(
     *,
     wants_preview: bool = True,
     form: Form | None = None,
-    refusal: Refusal = _NOT_SUBMITTED,
+    refusal: Refusal = pages.NOT_SUBMITTED,
     list_form: Form | None = None,
     list_problem: str = "",
 ) -> Response:
@@ -245,7 +236,7 @@ def _field_problem(spec: Kind, job_filter: JobFilter, error: ValidationError) ->
 
 async def _check(request: Request, target: Target, spec: Kind, job_filter: JobFilter) -> Check:
     max_ms = pages.CHECK_MAX_MS
-    limits = served(request).settings.plan_limits
+    options: dict[str, Any] = limits_of(request) | {"max_ms": max_ms, "with_rivals": True}
 
     async def count() -> Preview:
         async with (
@@ -253,15 +244,7 @@ async def _check(request: Request, target: Target, spec: Kind, job_filter: JobFi
             if isinstance(target, Mapping)
             else bounded(target, "counting these jobs", _IF_SLOW, max_ms=max_ms)
         ):
-            return await preview(
-                target,
-                spec.name,
-                job_filter,
-                spec.to_json(),
-                plan_limits=limits,
-                max_ms=max_ms,
-                with_rivals=True,
-            )
+            return await preview(target, spec.name, job_filter, spec.to_json(), **options)
 
     check = await pages.check(target, spec, count)
     warnings = without(check.preview["warnings"], Code.UNMATCHED_VALUES)  # the page lists them

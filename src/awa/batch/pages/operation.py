@@ -1,7 +1,7 @@
 """The console pages of one operation, and of the list."""
 
 import re
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any, Final
@@ -31,6 +31,7 @@ from awa.batch.pages.next_steps import (
 from awa.batch.report import repairs, statuses, taken, undo_period, unmatched_values
 from awa.batch.report.progress import OperationStatus
 from awa.batch.request import approval, trial, wording
+from awa.batch.request.options import PACE_LABELS
 from awa.batch.request.records import arrivals, chains, held_jobs, read
 from awa.batch.request.records.parts import as_known
 from awa.batch.rows import Hold, Item, Operation
@@ -59,7 +60,6 @@ PAGE_ROWS: Final = 25
 # Operations in progress come first, those that haven't started last.
 _ACTIVE_ORDER: Final = ("running", "scanning", "cancelling", "paused", "pending")
 _ENDED: Final = ("completed", "cancelled", "failed")
-_PACE_LABELS: Final = {"max_rows_per_second": "Maximum jobs per second", "priority": "Priority"}
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
@@ -168,6 +168,8 @@ async def _live(request: Request, target: Target, operation_id: str) -> dict[str
         "arrived": arrived,
         "rule_step": rule_for_arrivals(request, operation) if arrived else None,
         "hold": freeze,
+        "pace_labels": PACE_LABELS,
+        "pace": _pace_texts(operation),
         "op_status": status,
         "events": events,
         "runtimes": sorted({row["actor"] for row in events if _RUNTIME.fullmatch(row["actor"])}),
@@ -186,6 +188,10 @@ async def _live(request: Request, target: Target, operation_id: str) -> dict[str
         "why_not_undoable": why_not_undoable(operation, operation["undos"]),
         "redone": {undo["id"]: await _redone(target, undo["id"]) for undo in operation["undos"]},
     }
+
+
+def _pace_texts(operation: Mapping[str, Any]) -> dict[str, str]:
+    return as_texts({name: operation[name] for name in PACE_LABELS})
 
 
 async def _follow_ups(target: Target, operation: Operation) -> dict[str, Any]:
@@ -315,14 +321,13 @@ async def answer(request: Request, operation_id: str) -> Response:
 async def pace(request: Request, operation_id: str) -> Response:
     """Change the rate (empty: no limit) and the priority."""
     form = await read_form(request)
-    edits = edited(form, _PACE_LABELS)
+    edits = edited(form, PACE_LABELS)
     changes = {name: value for name, value in read_pace(form).items() if name in edits}
     if not changes:
         return go(request, "/operations/{}", operation_id, notice="Nothing was changed.")
 
     def check(stored: Operation) -> None:
-        current = as_texts({name: value for name, value in stored.items() if name in _PACE_LABELS})
-        refuse_overwriting(form, current, _PACE_LABELS)
+        refuse_overwriting(form, _pace_texts(stored), PACE_LABELS)
 
     async with _continuing(request, operation_id, check) as target:
         author = await _author(request)

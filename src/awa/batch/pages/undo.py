@@ -4,12 +4,12 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
-from typing import Any, Final
+from typing import Any
 
 from fastapi import APIRouter, Request, Response
 
 from awa.batch import kinds, service
-from awa.batch.api.operations import check_may_continue
+from awa.batch.api.operations import check_may_continue, limits_of
 from awa.batch.kinds.base import UNDO
 from awa.batch.kinds.undo import undo_spec
 from awa.batch.pages import check as pages
@@ -33,12 +33,9 @@ from awa.core.query.searching import search, search_text
 from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render
 from awa.toolkit.http.access import Right, needs
-from awa.toolkit.http.context import served
 from awa.toolkit.http.fleet import target_of
 from awa.toolkit.http.forms import Form, read_form
 from awa.toolkit.http.shares import Use
-
-_NOT_SUBMITTED: Final = Refusal()
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
@@ -150,11 +147,11 @@ async def _page(
     context: dict[str, Any],
     *,
     form: Form | None = None,
-    refusal: Refusal = _NOT_SUBMITTED,
+    refusal: Refusal = pages.NOT_SUBMITTED,
 ) -> Response:
     check = None
     refused = None
-    limits = {"plan_limits": served(request).settings.plan_limits, "max_ms": pages.CHECK_MAX_MS}
+    limits = limits_of(request) | {"max_ms": pages.CHECK_MAX_MS}
     async with target_of(request, Use.SEARCH) as target:
         operation = await service.get(target, operation_id)
         chain = (

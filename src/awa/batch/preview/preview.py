@@ -10,7 +10,7 @@ Each database returns a `Part`: `counting` counts its jobs, and then `advice` wa
 
 from collections.abc import Mapping
 from functools import partial
-from typing import Any, TypedDict, Unpack, cast
+from typing import Any, Unpack, cast
 
 from awa.batch.kinds.base import Kind
 from awa.batch.preview import lists
@@ -27,22 +27,12 @@ from awa.batch.request.plan import ParsedOperation, parse_request
 from awa.batch.request.records.parts import refuse_old_ids
 from awa.batch.request.time_limits import PREVIEW_MAX_MS
 from awa.batch.rows import Preview
-from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.db.run import Connection
 from awa.core.fleet.gather import Gathered, as_databases, borrowed, gather, is_fleet
 from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
-from awa.core.settings import PlanLimits
 from awa.core.warning_codes import Code, Coded, coded, worst_first
 from awa.toolkit.fleet import Target
-
-
-class PreviewOptions(TypedDict, total=False):
-    """The options that a preview passes to each database."""
-
-    plan_limits: PlanLimits | None
-    max_ms: int  # the time limit of each count
-    priority: int  # of the operation, which decides the operations that it waits for
 
 
 async def preview(
@@ -82,8 +72,6 @@ async def preview_request(
         preview_jobs,
         target,
         max_jobs=options["max_jobs"],
-        priority=options["priority"],
-        plan_limits=options.get("plan_limits"),
         max_ms=max_ms,
         with_policy=True,
         with_rivals=with_rivals,
@@ -102,7 +90,7 @@ async def preview_jobs(
     with_policy: bool = False,
     masked_filter: Mapping[str, Any] | None = None,
     rule: Kind | None = None,
-    **options: Unpack[PreviewOptions],
+    max_ms: int = PREVIEW_MAX_MS,
 ) -> Preview:
     """As `preview_request`, by default without the approval policy.
 
@@ -113,7 +101,7 @@ async def preview_jobs(
     warnings = []
     async with borrowed(target) as databases:
         refuse_old_ids(databases, operation.filter)
-        preview_one = partial(preview_part, operation, rule=rule, **options)
+        preview_one = partial(preview_part, operation, rule=rule, max_ms=max_ms)
         parts = (await gather(databases, preview_one)).check()
         has_skips = any(part.counted.summary["skipped"] for part in parts.results.values())
         if has_skips and not is_subset:
@@ -183,14 +171,12 @@ async def preview_part(
     _database: str,
     conn: Connection,
     *,
-    plan_limits: PlanLimits | None = None,
     max_ms: int = PREVIEW_MAX_MS,
     rule: Kind | None = None,
     among: str | None = None,
-    priority: int = PRIORITY_DEFAULT,
 ) -> Part:
     """Preview an operation in one database. A continuation selects only `among` some ids."""
     selection = await select(conn, operation, among, max_ms)
-    counted = await count_selection(conn, selection, rule, plan_limits=plan_limits, max_ms=max_ms)
-    advice = await advise_on_search(conn, selection, counted, max_ms=max_ms, priority=priority)
+    counted = await count_selection(conn, selection, rule, max_ms=max_ms)
+    advice = await advise_on_search(conn, selection, counted, max_ms=max_ms)
     return Part(counted, advice)

@@ -104,10 +104,20 @@ class Candidates:
         return await run.rows_of(conn, statement, {**self.params, **params})
 
     @asynccontextmanager
-    async def reading(self, conn: Connection, max_ms: int, outcome: str) -> AsyncIterator[None]:
-        """Open a transaction in which each statement may take `max_ms`. Raises `TooSlow`."""
+    async def reading(
+        self,
+        conn: Connection,
+        max_ms: int,
+        outcome: str = "nothing was changed",
+        *,
+        is_probe: bool = False,
+    ) -> AsyncIterator[None]:
+        """Open a transaction in which each statement may take `max_ms`. Raises `TooSlow`.
+
+        A probe is rolled back, which restores the settings of the caller's transaction.
+        """
         try:
-            async with conn.transaction():
+            async with conn.transaction(force_rollback=is_probe):
                 await run.row(conn, "batch/bounds", {"statement_ms": max_ms})
                 if self.by_hash_join:
                     await run.row(conn, "request/walk_once")

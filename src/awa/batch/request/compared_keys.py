@@ -21,10 +21,7 @@ async def check(conn: Connection, spec: Kind, job_filter: JobFilter) -> None:
     if not isinstance(spec, Dedupe):
         return
     jobs = matching(spec, job_filter)
-    async with (
-        conn.transaction(force_rollback=True),  # which restores the caller's time limit
-        jobs.reading(conn, SEARCH_MAX_MS, "nothing was changed"),
-    ):
+    async with jobs.reading(conn, SEARCH_MAX_MS, is_probe=True):
         await run.row(conn, "run/by_any_plan")
         rows = await jobs.read(
             conn, "kinds/keys_instead_of_per", path=spec.path, examples=EXAMPLES_MAX_JOBS

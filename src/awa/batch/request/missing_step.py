@@ -33,10 +33,7 @@ async def check(target: Target, operation: ParsedOperation) -> list[str]:
 
     async def steps_in(_: str, conn: Connection) -> Row:
         jobs = matching(spec, operation.filter)
-        async with (
-            conn.transaction(force_rollback=True),  # which restores the caller's time limit
-            jobs.reading(conn, SEARCH_MAX_MS, "nothing was changed"),
-        ):
+        async with jobs.reading(conn, SEARCH_MAX_MS, is_probe=True):
             narrowed = await jobs.narrowed(conn)
             return (await narrowed.read(conn, "kinds/steps_unless_found", **_LIMITS))[0]
 
@@ -77,10 +74,7 @@ async def _why_accepted(target: Target, spec: Rerun, parts: Collection[Row]) -> 
     async def has_step(_: str, conn: Connection) -> bool | None:
         jobs = matching(spec, JobFilter())
         try:
-            async with (
-                conn.transaction(force_rollback=True),  # which restores the caller's time limit
-                jobs.reading(conn, OTHER_WORKFLOWS_MAX_MS, "nothing was changed"),
-            ):
+            async with jobs.reading(conn, OTHER_WORKFLOWS_MAX_MS, is_probe=True):
                 return bool(await run.value(conn, "kinds/kind_has_step", params))
         except TooSlow:
             return None

@@ -1,7 +1,8 @@
 """The options of an operation, defined once.
 
 `SubmitOptions` is the definition. The keyword arguments of `client.bulk`, the HTTP bodies, the
-flags of `awa bulk`, and the options that a continuation inherits are derived from it.
+flags of `awa bulk`, the console's fields for the pace, and the options that a continuation inherits
+are derived from it.
 `AsyncClient.submit_batch_operation` explains each option in full.
 """
 
@@ -42,6 +43,10 @@ class OperationOption(Option):
     """The range that the help of a command shows."""
     is_inherited: bool = False
     """True if a continuation keeps it."""
+    is_previewed: bool = False
+    """True if a preview depends on it."""
+    label: str | None = None
+    """The label of its field in the console, if it is a number that can be changed later."""
 
 
 def _check_hold(hold: object) -> bool:
@@ -72,6 +77,8 @@ class _CommonOptions(TypedDict, total=False):
             metavar="N",
             bounds=(1, ROWS_PER_SECOND_MAX),
             is_inherited=True,
+            is_previewed=True,
+            label="Maximum jobs per second",
         ),
     ]
     not_before: Annotated[
@@ -87,6 +94,7 @@ class _CommonOptions(TypedDict, total=False):
             "Maximum number of jobs.",
             metavar="N",
             bounds=(1, None),
+            is_previewed=True,
         ),
     ]
     hold_jobs: Annotated[
@@ -96,6 +104,7 @@ class _CommonOptions(TypedDict, total=False):
             "Keep the jobs from starting until they are changed. This is the default for changes "
             "without which a job must not start, unless the number of jobs is limited.",
             is_inherited=True,
+            is_previewed=True,
         ),
     ]
     trial: Annotated[
@@ -140,6 +149,8 @@ class OptionsWithoutReason(_CommonOptions, total=False):
             metavar="N",
             bounds=(1, 4),
             is_inherited=True,
+            is_previewed=True,
+            label="Priority",
         ),
     ]
 
@@ -164,6 +175,11 @@ OPTIONS: Final = cast("dict[str, tuple[Any, OperationOption]]", options_of(Submi
 DEFAULTS: Final = cast(
     "Options", MappingProxyType({name: option.default for name, (_, option) in OPTIONS.items()})
 )
+PACE_LABELS: Final = {name: option.label for name, (_, option) in OPTIONS.items() if option.label}
+PREVIEWED: Final = {
+    name: option.default for name, (_, option) in OPTIONS.items() if option.is_previewed
+}
+"""The options on which a preview depends, with their defaults."""
 
 
 def checked(given: Mapping[str, Any], others: Options = DEFAULTS) -> Options:

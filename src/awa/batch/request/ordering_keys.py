@@ -31,10 +31,7 @@ async def first_overtakable(
     """Return a job that others of its ordering key could overtake during an edit's default hold."""
     if not (operation.spec.holds_by_default and Effect.EDITS in operation.spec.effect):
         return None
-    async with (
-        conn.transaction(force_rollback=True),  # which restores the caller's time limit
-        jobs.reading(conn, SEARCH_MAX_MS, "nothing was changed"),
-    ):
+    async with jobs.reading(conn, SEARCH_MAX_MS, is_probe=True):
         await run.row(conn, "run/by_any_plan")
         jobs = await jobs.narrowed(conn)
         by_id = is_by_id(operation.filter)

@@ -47,10 +47,7 @@ async def _first_left(
     jobs = in_source(spec.jobs, job_filter)
     skip_reason = Change(spec, job_filter).looked_up_reason
     holes = {"columns": sql.SQL(columns_of("j")), "skip_reason": sql.SQL(skip_reason)}
-    async with (
-        conn.transaction(force_rollback=True),  # which restores the caller's time limit
-        jobs.reading(conn, SEARCH_MAX_MS, "nothing was changed"),
-    ):
+    async with jobs.reading(conn, SEARCH_MAX_MS, is_probe=True):
         await run.row(conn, "run/by_any_plan")
         jobs = await jobs.narrowed(conn)
         rows = await jobs.read(

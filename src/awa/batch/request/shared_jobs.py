@@ -1,7 +1,6 @@
 """Compare a set of jobs with those that another operation has yet to change."""
 
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from itertools import chain
 from time import monotonic
@@ -126,14 +125,9 @@ class SharedJobs:
             (row,) = await jobs.read(self._conn, "request/job_ids")
         return str(row["ids"])
 
-    @asynccontextmanager
-    async def _in_time(self, jobs: Candidates) -> AsyncIterator[None]:
+    def _in_time(self, jobs: Candidates) -> AbstractAsyncContextManager[None]:
         left_ms = max(1, round((self._until_s - monotonic()) * 1000))
-        async with (
-            self._conn.transaction(force_rollback=True),  # which restores the caller's settings
-            jobs.reading(self._conn, left_ms, "they weren't compared"),
-        ):
-            yield
+        return jobs.reading(self._conn, left_ms, "they weren't compared", is_probe=True)
 
 
 def _statement_of(other: BatchOperation) -> str:

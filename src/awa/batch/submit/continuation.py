@@ -23,6 +23,7 @@ from awa.batch.request.plan import ParsedOperation, PlanSubject
 from awa.batch.request.records import arrivals, chains, parts, read, remaining
 from awa.batch.request.records.short_ids import resolve
 from awa.batch.request.records.undo_advice import UndoScope
+from awa.batch.request.time_limits import PREVIEW_MAX_MS
 from awa.batch.rows import Operation, Preview
 from awa.batch.submit.submission import Submission
 from awa.batch.submit.submit import submit_to
@@ -75,13 +76,15 @@ class Continuation:
         is_subset: bool = False,
         max_jobs: int | None = None,
         with_rivals: bool = False,
-        **limits: Any,
+        max_ms: int = PREVIEW_MAX_MS,
+        **options: Any,
     ) -> Preview:
         """Preview the continuation. The approval policy isn't applied to a subset."""
 
         async def of_database(name: str, conn: Connection) -> Part:
             parsed, ids = await self._remaining(conn)
-            counted, advice = await preview_part(parsed, name, conn, among=ids, **limits)
+            request = parsed.with_options(options)
+            counted, advice = await preview_part(request, name, conn, among=ids, max_ms=max_ms)
             counted = counted.having(continues=self.operation["id"], requires_allow_all=False)
             mask_filters([cast("dict[str, Any]", counted.summary)])
             why = counted.why or await self._approval_reason(conn)

@@ -53,7 +53,7 @@ async def _search(conn: Connection, search: JobFilter, max_ms: int) -> str | Non
         waiting=waiting.jobs, claimed=run.statement("request/claimed_jobs")
     )
     jobs = replace(waiting, jobs=sql.SQL("({})").format(both), if_slow=_IF_SLOW)
-    async with jobs.reading(conn, max_ms, "nothing was changed"):
+    async with jobs.reading(conn, max_ms):
         (row,) = await jobs.read(conn, "request/ids_of_jobs", among=None, last_id=None)
     ids: str | None = row["ids"]
     return ids

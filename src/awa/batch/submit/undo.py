@@ -193,7 +193,7 @@ class UndoTarget:
             {**jobs.params, **predicate.params},
         )
         fragments = {"is_changed": among.format(items=run.statement("kinds/undone_items"))}
-        async with stored.reading(conn, max_ms, "nothing was changed"):
+        async with stored.reading(conn, max_ms):
             (matches,) = await stored.read(conn, "submit/matching", fragments)
         return jobs.only(matches["ids"])
 
@@ -402,14 +402,14 @@ async def _later_cancellations(
 async def _of_same_effect(conn: Connection, undo: Undo, jobs: Candidates, max_ms: int) -> list[str]:
     """Return the warnings of the kinds that would make the same changes as an undo."""
     if get(undo.op_kind).changes_args:
-        async with jobs.reading(conn, max_ms, "nothing was changed"):
+        async with jobs.reading(conn, max_ms):
             (sample,) = await jobs.read(conn, "kinds/restored_calls", **SAMPLE)
         return Comparison(sample).of_undo()
     may_cancel = get(undo.op_kind).descendants and await run.value(conn, "request/any_workflows")
     if not (may_cancel or undo.op_kind == SetKind.name):
         return []
     warnings = []
-    async with jobs.reading(conn, max_ms, "nothing was changed"):
+    async with jobs.reading(conn, max_ms):
         for row in await jobs.read(conn, "submit/same_effect", limit=EFFECTS_MAX_COUNT):
             spec = get(row["op_kind"]).parse(row["spec"])
             read = partial(matching(spec, JobFilter()).only(row["ids"]).read, conn)

@@ -41,7 +41,7 @@ async def advise(
     change, jobs, summary = counted.change, counted.jobs, counted.summary
     warnings = []
     if findings or change.spec.effects & general.MAY_RUN_AGAIN:
-        async with jobs.reading(conn, max_ms, "nothing was changed"):
+        async with jobs.reading(conn, max_ms):
             warnings += await findings() if findings else []
             warnings += await general.about_ticks(conn, change, _not_skipped(counted, jobs))
     rivals: list[Rival] = []
@@ -57,24 +57,20 @@ async def advise(
 
 
 async def advise_on_search(
-    conn: Connection,
-    selection: Selection,
-    counted: Tally,
-    *,
-    max_ms: int,
-    priority: int,
+    conn: Connection, selection: Selection, counted: Tally, *, max_ms: int
 ) -> Advice:
     """As `advise`, with the warnings about the search that has selected the jobs."""
     spec, search = selection.operation.spec, selection.operation.filter
-    is_rule = counted.change.is_rule
+    options, is_rule = selection.operation.options, counted.change.is_rule
     read = partial(_not_skipped(counted, selection.jobs).read, conn)
     of_jobs = partial(spec.findings, read) if type(spec).findings is not Kind.findings else None
-    advice = await advise(conn, counted, max_ms=max_ms, findings=of_jobs, priority=priority)
+    advice = await advise(
+        conn, counted, max_ms=max_ms, findings=of_jobs, priority=options["priority"]
+    )
     of_causes = coded(Code.SEARCH, await causes.merged_errors(conn, search))
     findings = of_causes + [text for text in advice.findings if text not in of_causes]
     if selection.among is None:  # the search of a continuation can't be widened
         findings += await _near_misses(conn, spec, selection.filter, max_ms, is_rule=is_rule)
-    options = selection.operation.options
     if not is_rule and options.get("hold_jobs") is None and options.get("max_jobs") is None:
         ordered = await ordering_keys.first_overtakable(conn, selection.operation, selection.jobs)
         findings += [ordering_keys.warning(ordered)] if ordered else []

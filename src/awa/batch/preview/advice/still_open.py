@@ -21,7 +21,7 @@ async def warnings(conn: Connection, spec: Kind, job_filter: JobFilter, max_ms: 
         return []
     wider = job_filter.only(JobFilter.model_fields.keys() - _FIELDS_OF_THE_END)
     jobs = matching(Cancel(running=True), wider)  # which takes every open job
-    async with jobs.reading(conn, max_ms, "nothing was changed"):
+    async with jobs.reading(conn, max_ms):
         rows = await jobs.read(
             conn, "kinds/with_step", from_step=spec.from_step, max_ids=named_jobs.NAMED_MAX_JOBS
         )

@@ -38,10 +38,7 @@ async def of_request(target: Target, operation: ParsedOperation) -> list[str]:
 async def _of_edit(conn: Connection, edit: EditArgs, job_filter: JobFilter) -> list[str]:
     jobs = matching(edit, job_filter)
     try:
-        async with (
-            conn.transaction(force_rollback=True),  # which restores the caller's time limit
-            jobs.reading(conn, PATHS_MAX_MS, "nothing was changed"),
-        ):
+        async with jobs.reading(conn, PATHS_MAX_MS, is_probe=True):
             (row,) = await jobs.read(conn, "kinds/django_calls", **_SAMPLE)
     except TooSlow:
         return ["Comparing the paths with the jobs took too long. Check an edited job."]

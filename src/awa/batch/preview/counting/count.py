@@ -1,7 +1,7 @@
 """Count and sample a given set of jobs in one database, for an operation or an undo."""
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from awa.batch.preview.counting import groups, moves, reselected, sample, times
 from awa.batch.preview.counting.estimate import estimate
@@ -13,25 +13,9 @@ from awa.batch.request.consequences.change import Change
 from awa.batch.request.descendants import count_descendants
 from awa.batch.request.plan import Plan, PlanSubject
 from awa.batch.rows import Preview
-from awa.core.db.run import Connection, Row
+from awa.core.db.run import Connection
 from awa.core.query.redaction.stored_filters import masked_spec
 from awa.core.settings import PlanLimits
-
-
-@dataclass(frozen=True, slots=True)
-class _Totals:
-    """The counts of a change: in all, by group and by consequence."""
-
-    count: plan.Count
-    grouped: groups.Groups
-    counted: list[cases.Counted]
-
-    @property
-    def has_estimated_skips(self) -> bool:
-        """True if skips were found in a sample, because looking up each job would take too long."""
-        return any(
-            case.is_estimate and case.jobs and case.applied.case.skips for case in self.counted
-        )
 
 
 async def count(
@@ -51,30 +35,40 @@ async def count(
     `ineligible` receives the counted groups, and returns the other jobs by reason. `claimed` are
     the jobs that workers may hand back.
     """
-    async with jobs.reading(conn, max_ms, "nothing was changed"):
+    async with jobs.reading(conn, max_ms):
         prefetched_jobs, bound = await prefetched.count(conn, claimed)
-        totals = await _totals(conn, change, jobs)
+        grouped = await groups.read(conn, change, jobs, hints=jobs.before_comparison is None)
+        counted = await cases.count(conn, change, jobs, grouped.by("hints"), grouped.count.jobs)
+        total = replace(grouped.count, skipped=cases.skipped(counted, grouped.count))
         situation = await Situation.read(conn, subject.op_kind)
         descendants, why = await _count_for_policy(conn, subject, change, jobs, situation)
-        unskipped, changing = await _without_skipped(conn, change, jobs, totals)
+        # Skips are found in a sample if looking up each job would take too long.
+        has_estimated_skips = any(
+            case.is_estimate and case.jobs and case.applied.case.skips for case in counted
+        )
+        unskipped, changing = jobs, grouped.changing
+        if not has_estimated_skips:
+            unskipped = await groups.without_skipped(conn, change, jobs, counted)
+        if unskipped is not jobs:
+            changing = (await groups.read(conn, change, unskipped, hints=False)).changing
         queue_moves = await moves.read(conn, change, changing)
         # An edit marks the jobs that it skips.
         to_sample = jobs if change.spec.changes_args else unskipped
-        first_jobs = await sample.read(conn, change, to_sample, has_skips=totals.count.skipped > 0)
-        reasons = await ineligible(totals.grouped)
+        first_jobs = await sample.read(conn, change, to_sample, has_skips=total.skipped > 0)
+        reasons = await ineligible(grouped)
         again = 0 if change.is_rule else await reselected.count(conn, change.spec, subject.filter)
 
-    planned = replace(totals.count, unchecked=unchecked, prefetched=prefetched_jobs)
+    planned = replace(total, unchecked=unchecked, prefetched=prefetched_jobs)
     new_plan = Plan.make(subject, planned, situation.now, (plan_limits or PlanLimits()).minutes)
     if change.filter is not None:  # an undo gains no jobs, and so needs no bound
-        new_plan = replace(new_plan, bound=bound.including(totals.grouped.bound))
+        new_plan = replace(new_plan, bound=bound.including(grouped.bound))
     summary: Preview = {
         "op_kind": subject.op_kind,
         "filter": subject.filter.to_json(),
         "spec": masked_spec(subject.spec),
-        "total_matched": totals.count.jobs,
-        "noop": totals.count.noop,
-        "skipped": totals.count.skipped,
+        "total_matched": total.jobs,
+        "noop": total.noop,
+        "skipped": total.skipped,
         "consequences": [],
         "descendants": descendants,
         "unchecked": unchecked,
@@ -82,14 +76,14 @@ async def count(
         "reselected": again,
         "sample": first_jobs,
         "breakdown": {
-            dimension: dict(list(totals.grouped.by(dimension).items())[:BREAKDOWN_MAX_VALUES])
+            dimension: dict(list(grouped.by(dimension).items())[:BREAKDOWN_MAX_VALUES])
             for dimension in groups.DIMENSIONS
         },
         "moves": queue_moves,
-        "times": times.of_groups([] if totals.has_estimated_skips else changing),
+        "times": times.of_groups([] if has_estimated_skips else changing),
         "ineligible": reasons,
         "uncounted_states": [],
-        "estimate": estimate(situation.rate_per_s, totals.count.changing),
+        "estimate": estimate(situation.rate_per_s, total.changing),
         "cost": "index",
         "costs": [],
         "requires_allow_all": False,
@@ -97,15 +91,7 @@ async def count(
         "plan_token": plan.seal(new_plan, situation.secret) if situation.secret else None,
         "plan_expires_at": new_plan.expires_at if situation.secret else None,
     }
-    return Tally(summary, change, jobs, totals.counted, changing, why, situation)
-
-
-async def _totals(conn: Connection, change: Change, jobs: Candidates) -> _Totals:
-    """Count the jobs in groups, and then those to which a consequence applies."""
-    grouped = await groups.read(conn, change, jobs, hints=jobs.before_comparison is None)
-    counted = await cases.count(conn, change, jobs, grouped.by("hints"), grouped.count.jobs)
-    with_skips = replace(grouped.count, skipped=cases.skipped(counted, grouped.count))
-    return _Totals(with_skips, grouped, counted)
+    return Tally(summary, change, jobs, counted, changing, why, situation)
 
 
 async def _count_for_policy(
@@ -118,14 +104,3 @@ async def _count_for_policy(
     if change.is_rule or not situation.has_policy:
         return descendants, None
     return descendants, await indirect_stops.reason(conn, subject, jobs, descendants)
-
-
-async def _without_skipped(
-    conn: Connection, change: Change, jobs: Candidates, totals: _Totals
-) -> tuple[Candidates, list[Row]]:
-    """Return the jobs that aren't known to be skipped, and the groups of those that change."""
-    if not totals.has_estimated_skips:
-        unskipped = await groups.without_skipped(conn, change, jobs, totals.counted)
-        if unskipped is not jobs:
-            return unskipped, (await groups.read(conn, change, unskipped, hints=False)).changing
-    return jobs, totals.grouped.changing

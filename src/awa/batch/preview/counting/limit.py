@@ -36,7 +36,7 @@ async def limited_parts(
     async def recount(name: str, conn: Connection) -> Tally:
         part = parts[name]
         share = exceeded[name]
-        async with part.jobs.reading(conn, PREVIEW_MAX_MS, "nothing was changed"):
+        async with part.jobs.reading(conn, PREVIEW_MAX_MS):
             counted = await _recounted(conn, part.change, part.jobs, part.cases, share)
         return replace(part, cases=counted)
 

@@ -14,7 +14,6 @@ from awa.batch.request.plan import ParsedOperation
 from awa.batch.rows import FilterCost, Unmatched
 from awa.core.db.run import Connection
 from awa.core.query.filter import JobFilter
-from awa.core.settings import PlanLimits
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,16 +38,16 @@ async def select(
     """Do the expensive parts of a search once, so that the counts needn't repeat them."""
     jobs = matching(operation.spec, operation.filter, operation.predicate).only(among)
     if jobs.search:
-        async with jobs.reading(conn, max_ms, "nothing was changed"):
+        async with jobs.reading(conn, max_ms):
             jobs = await jobs.narrowed(conn, with_unchecked=True)
     unchecked_count = 0
     if operation.filter.compares_args:
-        async with jobs.reading(conn, max_ms, "nothing was changed"):
+        async with jobs.reading(conn, max_ms):
             unchecked_count = await unchecked.count(conn, operation.filter, jobs.jobs, jobs.params)
     if not operation.filter.has_list or among is not None:
         return Selection(operation, among, jobs, operation.filter, unchecked_count)
 
-    async with jobs.reading(conn, max_ms, "nothing was changed"):
+    async with jobs.reading(conn, max_ms):
         job_filter, unmatched, warnings = await list_reports.look_up(
             conn, operation.filter, jobs.jobs, jobs.params
         )
@@ -58,12 +57,7 @@ async def select(
 
 
 async def count_selection(
-    conn: Connection,
-    selection: Selection,
-    rule: Kind | None,
-    *,
-    plan_limits: PlanLimits | None,
-    max_ms: int,
+    conn: Connection, selection: Selection, rule: Kind | None, *, max_ms: int
 ) -> Tally:
     """Count the jobs of a search. With `rule`, the consequences are those of such a rule."""
     operation, among = selection.operation, selection.among
@@ -80,7 +74,7 @@ async def count_selection(
         Change(rule or spec, operation.filter, is_rule=rule is not None),
         jobs,
         lambda _: ineligible.running(),
-        plan_limits=plan_limits,
+        plan_limits=operation.options.get("plan_limits"),
         max_ms=max_ms,
         unchecked=selection.unchecked,
         claimed=None if rule else prefetched.announced(operation, selection.jobs),
