@@ -2,11 +2,13 @@
 -- times.
 -- index: lane_claims (runtime_id, claimed_at); for the sample ready_entries (lane_id, lane_seq)
 -- bound: the claims of the interval; the sample reads p_claims_max of them and p_jobs_max jobs each
-
 CREATE OR REPLACE FUNCTION awa.activity_started(p_since timestamptz, p_until timestamptz,
                                                 p_claims_max int, p_jobs_max int)
 RETURNS TABLE (queue text, jobs bigint, kind text, weight float8, ms float8)
-LANGUAGE sql VOLATILE SET enable_seqscan = off AS $$
+LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
+#variable_conflict use_column
+BEGIN
+    RETURN QUERY
     WITH claims AS MATERIALIZED (
         SELECT c.lane_id, c.claim_no, c.slot, c.claimed_at, c.jobs, c.seqs
           FROM (SELECT r.id FROM awa.runtimes r WHERE NOT r.settled
@@ -34,7 +36,7 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off AS $$
                             AND e.lane_seq >= s.first_seq AND e.lane_seq < upper(s.seqs)
                             AND e.lane_seq <@ s.seqs
                           ORDER BY e.lane_seq LIMIT p_jobs_max) r;
-$$;
+END $$;
 
 -- Returns the attempts of one slot that ended in an interval: their number by queue and outcome,
 -- and a sample with their run times.

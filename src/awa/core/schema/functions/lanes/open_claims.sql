@@ -67,7 +67,10 @@ END $$;
 -- index: as awa.all_open_attempts
 -- bound: as awa.all_open_attempts
 CREATE OR REPLACE FUNCTION awa.check_claims(p_limit int) RETURNS int
-LANGUAGE sql VOLATILE AS $$
+LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+    claims_read int;
+BEGIN
     WITH still_open AS MATERIALIZED (
         SELECT o.lane_id, array_agg(DISTINCT o.claim_no) AS open_nos
           FROM awa.all_open_attempts(0) o GROUP BY o.lane_id
@@ -85,5 +88,6 @@ LANGUAGE sql VOLATILE AS $$
         ON CONFLICT (lane_id) DO UPDATE
            SET claim_no = excluded.claim_no, open_nos = k.open_nos || excluded.open_nos
     )
-    SELECT coalesce(sum(m.claims), 0)::int FROM unchecked m;
-$$;
+    SELECT coalesce(sum(m.claims), 0)::int INTO claims_read FROM unchecked m;
+    RETURN claims_read;
+END $$;

@@ -8,7 +8,10 @@
 CREATE OR REPLACE FUNCTION awa.unheld_attempts(p_unchecked_max int)
 RETURNS TABLE (runtime_id uuid, lane_id int, claim_no bigint, lane_seq bigint, job_id bigint,
                open_since timestamptz)
-LANGUAGE sql VOLATILE AS $$
+LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_generic_plan AS $$
+#variable_conflict use_column
+BEGIN
+    RETURN QUERY
     SELECT k.runtime_id, k.lane_id, k.claim_no, k.lane_seq, e.job_id, k.open_since
       FROM (SELECT o.*, CASE WHEN r.state = 'alive' THEN r.open_since END AS open_since
               FROM awa.all_open_attempts(p_unchecked_max) o
@@ -31,7 +34,7 @@ LANGUAGE sql VOLATILE AS $$
      CROSS JOIN LATERAL (SELECT j.job_id FROM awa.ready_entries j
                           WHERE j.lane_id = k.lane_id AND j.lane_seq >= k.lane_seq
                             AND j.lane_seq < k.lane_seq + 1 ORDER BY j.lane_seq LIMIT 1) e;
-$$;
+END $$;
 
 -- Ends stranded attempts as failed, and returns their jobs. Call awa.check_claims first.
 -- moves: running -> retryable | failed
@@ -42,7 +45,7 @@ $$;
 CREATE OR REPLACE FUNCTION awa.rescue_stranded(p_limit int)
 RETURNS TABLE (job_id bigint, kind text, queue text, state text, attempt int, max_attempts int,
                error text, host text, pid int)
-LANGUAGE plpgsql VOLATILE AS $$
+LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_generic_plan AS $$
 #variable_conflict use_column
 DECLARE
     reason_text constant text := 'no worker held this attempt although it was running; '
