@@ -148,13 +148,9 @@ async def rechecked(conn: Conn, job_filter: dict[str, Any], ids: list[int]) -> l
     )
     statement = run.statement("run/change").format(
         filter=predicate.sql,
-        kind_filter=sql.SQL("true"),
         skip_reason=sql.SQL("NULL::text"),
-        look_up_hint=sql.SQL("false"),
-        looked_up_reason=sql.SQL("NULL::text"),
-        whole_jobs=sql.SQL("locked_jobs"),
+        other_skips=sql.SQL(""),
         apply=apply,
-        jobs=sql.SQL("locked_job_summaries" if predicate.asks_for_places_only else "locked_jobs"),
     )
     submitted = await submit(conn, "set_priority", job_filter, {"priority": 1}, allow_all=True)
     add = (

@@ -60,7 +60,7 @@ STATEMENTS = [
     "run/lock_next",
     "records/transition",
     "run/begin_scan",
-    "run/scan_deferred",
+    "run/scan_places",
     "run/scan_lanes",
     "run/account_scan",
     "run/pick",

@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
+from psycopg.types.json import Jsonb
 
 from awa.batch.kinds.sources import WAITING
 from awa.batch.operation import operation_from_row
@@ -34,7 +35,7 @@ async def begin(conn: Conn, where: dict[str, Any], **more: Any) -> Any:
     """Submit an operation and start its scan; returns its id."""
     submitted = await submit(conn, "set_priority", where, {"priority": 1}, allow_all=True, **more)
     first = WAITING.phases(JobFilter.parse(where))[0]
-    params = {"id": submitted["id"], "phase": first, "now": None}
+    params = {"id": submitted["id"], "cursor": Jsonb({"phase": first}), "now": None}
     await run.row(conn, "run/begin_scan", params)
     return submitted["id"]
 

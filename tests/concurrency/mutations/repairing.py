@@ -41,7 +41,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a chunk checks the kind again after a rename",
-        (Rewrite("run/change", "TRUE AND EXISTS (", "TRUE AND false AND EXISTS ("),),
+        (Rewrite("run/change", "ELSE 'filter_drift' END AS", "END AS"),),
         races.test_operation_skips_a_job_that_was_renamed_since_the_listing,
     ),
     Mutation(

@@ -4,27 +4,18 @@
 -- params: id (the operation), cancel_reason (null: none), ends_attempts, and the parameters of the
 --         filter
 -- A listed job that has started since is still meant if it would match as a waiting one.
-WITH claimed AS MATERIALIZED (
+WITH lookup AS MATERIALIZED (
+    SELECT rest AS ids FROM chunk
+), claimed AS MATERIALIZED (
     SELECT j.id, bool_or(j.is_last OR {filter}) IS TRUE AS matches,
            bool_or(%(ends_attempts)s AND j.state = 'running' AND {filter}) IS TRUE AS is_ended
-      FROM (SELECT a.job_id AS id, e.kind, l.queue, s.state, l.priority,
-                   (e.attempt + s.begun)::smallint AS attempt, e.created_at,
-                   coalesce(e.run_at, e.created_at) AS run_at, e.args,
-                   coalesce(e.tags, ARRAY[]::text[]) AS tags,
-                   coalesce(e.errors, jsonb_build_array()) AS errors,
-                   NULL::timestamptz AS finalized_at,
-                   coalesce((SELECT coalesce(e.metadata || saved.metadata, saved.metadata)
-                               FROM awa.attempts saved WHERE saved.lane_seq = a.lane_seq),
-                            e.metadata) AS metadata,
+      FROM (SELECT k.id, k.kind, k.queue, s.state, k.priority, k.attempt - s.undone AS attempt,
+                   k.created_at, k.run_at, k.args, k.tags, k.errors, k.finalized_at, k.metadata,
                    EXISTS (SELECT FROM awa.last_attempts last
-                            WHERE last.lane_seq = a.lane_seq OFFSET 0) AS is_last
-              FROM (SELECT rest FROM chunk WHERE cardinality(rest) > 0) unlocked
-             CROSS JOIN awa.running_attempts(unlocked.rest) a
-              JOIN awa.lanes l USING (lane_id)
-             CROSS JOIN LATERAL (SELECT x.* FROM awa.ready_entries x
-                                  WHERE x.job_id = a.job_id AND x.lane_seq + 0 = a.lane_seq
-                                 OFFSET 0) e
-             CROSS JOIN (VALUES ('running', 1), ('available', 0)) s(state, begun)) j
+                            WHERE last.lane_seq = k.lane_seq OFFSET 0) AS is_last
+              FROM ({lane_rows} OFFSET 0) k,
+                   (VALUES ('running', 0::smallint), ('available', 1::smallint)) s(state, undone)
+             WHERE k.state = 'running' AND (SELECT cardinality(ids) > 0 FROM lookup)) j
      GROUP BY j.id
 )
 -- The attempts come first. Their ends lock a claim and then keys, and so does this statement.

@@ -1,15 +1,20 @@
 -- name: delete
 -- Deletes the selected jobs.
 -- moves: failed | cancelled -> gone
--- params: the parameters of {still_ended}
-WITH checked AS MATERIALIZED ({still_ended})
-SELECT k.id AS job_id, CASE WHEN g.job_id IS NULL THEN 'filter_drift' ELSE 'moved' END AS outcome,
-       NULL::text AS detail, to_jsonb(g) - 'job_id' AS before, NULL::bigint AS holder,
-       NULL::int AS lane_id, NULL::bigint AS lane_seq, NULL::smallint AS slot,
-       NULL::smallint AS attempt
-  FROM checked k
-  FULL JOIN awa.delete_ended(ARRAY(SELECT c.id FROM checked c WHERE c.eligible)) g
-    ON g.job_id = k.id
+-- index: finished_jobs and dlq_entries primary keys
+-- params: eligible (states), letters (true: only dead letters; false: only other jobs)
+WITH deleted AS MATERIALIZED (
+    SELECT * FROM awa.delete_ended(ARRAY(
+        SELECT f.job_id
+          FROM (SELECT k.job_id, k.state FROM awa.finished_jobs k
+                 WHERE k.job_id = ANY ((SELECT ids FROM jobs_to_change)::bigint[]) OFFSET 0) f
+         WHERE f.state = ANY (%(eligible)s::text[])
+           AND %(letters)s = EXISTS (SELECT FROM awa.dlq_entries q WHERE q.job_id = f.job_id
+                                     OFFSET 0)))
+)
+SELECT r.* FROM deleted g, awa.moved(g.job_id, to_jsonb(g) - 'job_id') r
+UNION ALL
+SELECT r.* FROM jobs_to_change s, awa.drifted(s.ids, ARRAY(SELECT job_id FROM deleted)) r
 
 
 -- name: move_to_dlq
@@ -29,20 +34,3 @@ SELECT r.*
        s.ids, %(to_queue)s::text, %(to_priority)s::int,
        greatest(coalesce(%(to_run_at)s::timestamptz, p.started_at), p.spread_from),
        %(spread_s)s::float8, p.done, p.total) r
-
-
--- name: still_ended
--- Returns the selected jobs, and whether they are still eligible.
--- index: finished_jobs and dlq_entries primary keys
--- params: eligible (states), letters (true: only dead letters; false: only other jobs)
-SELECT u.id,
-       u.id IN (SELECT f.job_id FROM (SELECT k.job_id, k.state FROM awa.finished_jobs k
-                                       WHERE k.job_id = ANY ((SELECT ids
-                                                                FROM jobs_to_change)::bigint[])
-                                      OFFSET 0) f
-                 WHERE f.state = ANY (%(eligible)s::text[]))
-       AND %(letters)s = (u.id IN (SELECT q.job_id FROM awa.dlq_entries q
-                                    WHERE q.job_id = ANY ((SELECT ids
-                                                             FROM jobs_to_change)::bigint[])))
-           AS eligible
-  FROM jobs_to_change s CROSS JOIN unnest(s.ids) u(id)

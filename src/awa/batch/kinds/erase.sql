@@ -9,9 +9,7 @@ WITH lookup AS MATERIALIZED (
     SELECT j.id, j.state, ({filter}) IS TRUE AS matches
       FROM ({lane_rows} OFFSET 0) j WHERE j.state IN ('running', 'completed')
 )
-SELECT r.*, NULL::text AS detail, NULL::jsonb AS before, NULL::bigint AS holder,
-       NULL::int AS lane_id, NULL::bigint AS lane_seq, NULL::smallint AS slot,
-       NULL::smallint AS attempt
+SELECT r.*
   FROM (SELECT e.*
           FROM jobs_to_change s
          CROSS JOIN LATERAL awa.erase_jobs(
@@ -21,7 +19,8 @@ SELECT r.*, NULL::text AS detail, NULL::jsonb AS before, NULL::bigint AS holder,
                ARRAY(SELECT c.id FROM claimed c WHERE c.matches AND c.state = 'running'),
                ARRAY(SELECT c.id FROM claimed c WHERE c.matches AND c.state = 'completed')) e
         UNION ALL
-        SELECT c.id, 'filter_drift' FROM claimed c WHERE NOT c.matches) r
+        SELECT c.id, 'filter_drift' FROM claimed c WHERE NOT c.matches) k,
+       awa.not_moved(k.job_id, k.outcome) r
 
 
 -- name: erase_edits

@@ -23,7 +23,6 @@ from awa.core.db import run
 from awa.core.db.commits import commit_with
 from awa.core.db.run import Connection, Statement
 from awa.core.engine.maintaining.leases import Guard
-from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
 from awa.core.query.ties import for_chunk
 from awa.core.states import JobState
@@ -42,8 +41,6 @@ CONSTANT_FIELDS: Final = (
     "is_workflow",
     "operation_id",
 )
-# These are only checked again if an operation has renamed jobs.
-KIND_FIELDS: Final = ("kind", "kinds", "kind_prefix")
 
 
 class ItemTotal(NamedTuple):
@@ -91,8 +88,8 @@ async def run_chunk(
 
 async def first_pending(conn: Connection, operation: BatchOperation) -> int | None:
     """Return the job id of the first item of the next chunk."""
-    params = {"id": operation.id, "after": operation.cursor.get("after", 0)}
-    job_id: int | None = await run.value(conn, "run/first_pending", params)
+    params = {"id": operation.id, "after": operation.cursor.get("after", 0), "rows": 1}
+    job_id: int | None = await run.value(conn, "run/next_jobs", params)
     return job_id
 
 
@@ -124,33 +121,24 @@ def _pick(operation: BatchOperation, rows: int, params: dict[str, Any]) -> State
 
 def change_statement(parsed: ParsedOperation, params: dict[str, Any]) -> Statement:
     """Return the statement `change` of `chunk.sql`, with the filter and the kind filled in."""
-    changeable = parsed.filter.model_copy(update=dict.fromkeys(CONSTANT_FIELDS + KIND_FIELDS))
+    changeable = parsed.filter.model_copy(update=dict.fromkeys(CONSTANT_FIELDS))
     predicate = compile_filter(changeable, recheck=True, ids=False, stored=True)
     if parsed.spec.erases_records:
         predicate = erase_descendants.or_descendant(predicate)
-    kind_conditions = {
-        name: value for name, value in parsed.filter.given().items() if name in KIND_FIELDS
-    }
-    kind_predicate = compile_filter(JobFilter.parse(kind_conditions))
     change = Change(parsed.spec, parsed.filter)
-    needs_rows = change.skips_jobs or not predicate.asks_for_places_only
-    apply = run.statement(parsed.spec.statement).format(  # most kinds use none of these
-        filter=predicate.sql,
-        still_ended=run.statement("kinds/still_ended"),
-        lane_rows=run.statement("run/lane_rows"),
+    skip_reason = sql.SQL(for_chunk(change.looked_up_reason))
+    other_skips = run.statement("run/other_skips").format(
+        skip_reason=skip_reason, look_up_hint=sql.SQL(change.look_up_hint)
+    )
+    apply = run.statement(parsed.spec.statement).format(  # most kinds use neither
+        filter=predicate.sql, lane_rows=run.statement("run/lane_rows")
     )
     statement = run.statement("run/change").format(
         filter=predicate.sql,
-        kind_filter=kind_predicate.sql,
-        skip_reason=sql.SQL(change.skip_reason),
-        look_up_hint=sql.SQL(change.look_up_hint),
-        looked_up_reason=sql.SQL(for_chunk(change.looked_up_reason)),
-        jobs=sql.Identifier("locked_jobs" if needs_rows else "locked_job_summaries"),
-        whole_jobs=run.statement("run/jobs_of_items")
-        if parsed.spec.jobs.has_history
-        else sql.Identifier("locked_jobs"),
+        skip_reason=skip_reason,
+        other_skips=other_skips if parsed.spec.jobs.has_history else sql.SQL(""),
         apply=apply,
     )
     takes_running = JobState.RUNNING in parsed.spec.states
-    params = {"spread_s": None, "takes_running": takes_running, **params, **kind_predicate.params}
+    params = {"spread_s": None, "takes_running": takes_running, **params}
     return statement, params | parsed.spec.params() | predicate.params

@@ -13,8 +13,8 @@ SELECT awa.pick_chunk(%(id)s, %(cursor)s, %(walk)s, %(rows)s, %(ended)s, %(pause
 --
 -- The data flows through five phases:
 --
---   1. Read         chunk -> locked_jobs, or the cheaper locked_job_summaries
---   2. Check again  locked_jobs -> skipped_jobs
+--   1. Read         chunk -> locked_jobs
+--   2. Check again  locked_jobs -> checked_jobs -> skipped_jobs
 --   3. Change       chunk without skipped_jobs -> jobs_to_change -> change_results
 --   4. Describe     change_results + skipped_jobs + unlocked_jobs -> item_results -> new_items
 --   5. Record       new_items -> result_counts -> the operation's row
@@ -29,23 +29,19 @@ SELECT awa.pick_chunk(%(id)s, %(cursor)s, %(walk)s, %(rows)s, %(ended)s, %(pause
 --   rest                     the IDs of the jobs that weren't locked
 --
 -- chunk.py fills in the names in braces. For a move of the queue `email`, they are:
---   filter       j.queue = 'email': the operation's filter, without conditions on the job's kind
---   kind_filter  true: the conditions on the job's kind
---   skip_reason  null, unless batch/request/consequences skips jobs that have a dependency (a "tie")
---   look_up_hint, looked_up_reason
---                whether a hold rule reads the queue, and then 'held' if the move would release `j`
---   jobs         locked_job_summaries; locked_jobs if the filter needs more columns
---   whole_jobs   locked_jobs; jobs_of_items for kinds that take completed jobs without a lock
+--   filter       j.queue = 'email': the operation's filter
+--   skip_reason  'held' if the move would release `j`: see batch/request/consequences
+--   other_skips  nothing; run/other_skips for kinds that take completed jobs without a lock
 --   apply        the operation's own statement: relocate in kinds/relocate.sql
 -- The statements in batch/kinds read chunk, skipped_jobs, jobs_to_change and operation_progress.
 --
--- The planner has no statistics about a new operation, and may make a join by key quadratic. Two
+-- The planner has no statistics about a new operation, and may make a join by key quadratic. These
 -- idioms prevent that. width_bucket(id, sorted_ids) finds an ID's index in an array by binary
--- search, and OFFSET 0 keeps a subquery from being merged into the query around it.
+-- search, a full join is never a nested loop, and OFFSET 0 keeps a subquery from being merged into
+-- the query around it.
 --
 -- moves: what the kind moves; items pending -> processed | skipped | errored
--- index: ready_entries (lane_id, lane_seq), batch_operations_renames; lanes, deferred_jobs and
---        finished_jobs primary keys
+-- index: ready_entries (lane_id, lane_seq); lanes, deferred_jobs and finished_jobs primary keys
 -- bound: the chunk that run/pick has stored
 -- params: id, runner, ended (whether ended jobs were locked, too), takes_running (whether the kind
 --         changes running jobs), spread_s (null: none), and the parameters of the kind and filter
@@ -57,45 +53,13 @@ chunk AS MATERIALIZED (
 jobs_outside_lanes AS MATERIALIZED (
     SELECT awa.outside_lanes(ids, lanes) AS ids FROM chunk
 ),
-locked_deferred_jobs AS NOT MATERIALIZED (
-    SELECT *
-      FROM awa.deferred_jobs
-     WHERE job_id = ANY ((SELECT ids FROM jobs_outside_lanes)::bigint[])
-     ORDER BY job_id
-    OFFSET 0
-),
-locked_ended_jobs AS NOT MATERIALIZED (
-    SELECT *
-      FROM awa.finished_jobs
-     WHERE job_id = ANY ((SELECT ids FROM jobs_outside_lanes)::bigint[])
-    OFFSET 0
-),
-deferral_times AS MATERIALIZED (  -- one row of arrays, sorted by job ID
-    SELECT array_agg(job_id) AS ids,
-           array_agg(coalesce(first_deferred_at, deferred_at)) AS since
-      FROM locked_deferred_jobs
-),
--- A lane determines the queue, state and priority of its jobs, so their rows needn't be read.
-locked_job_summaries AS NOT MATERIALIZED (
-    SELECT job.id, lane.queue, 'available'::text AS state, lane.priority
-      FROM chunk
-     CROSS JOIN LATERAL (SELECT DISTINCT unnest(chunk.lanes) AS id) used_lane
-     CROSS JOIN LATERAL (SELECT * FROM awa.lanes WHERE lane_id = used_lane.id OFFSET 0) lane
-     CROSS JOIN LATERAL (SELECT chunk.ids[n] AS id
-                           FROM unnest(array_positions(chunk.lanes, lane.lane_id)) n) job
-    UNION ALL
-    SELECT job_id, queue, state, priority FROM locked_deferred_jobs
-    UNION ALL
-    SELECT job_id, queue, state, priority FROM locked_ended_jobs WHERE %(ended)s
-),
--- The same jobs, with every column that a filter can read.
 locked_jobs AS NOT MATERIALIZED (
     SELECT job.job_id AS id, job.kind, span.queue, 'available'::text AS state, span.priority,
            job.attempt, job.created_at, job.args, job.metadata,
            coalesce(job.run_at, job.created_at) AS run_at,
            coalesce(job.tags, ARRAY[]::text[]) AS tags,
            coalesce(job.errors, jsonb_build_array()) AS errors,
-           NULL::timestamptz AS finalized_at
+           NULL::timestamptz AS finalized_at, job.lane_seq, NULL::timestamptz AS deferred_at
       FROM (SELECT positions.*, lane.queue, lane.priority
               FROM chunk, awa.spans_of(chunk.lanes, chunk.seqs, chunk.slots) positions
               JOIN awa.lanes lane USING (lane_id)
@@ -115,19 +79,27 @@ locked_jobs AS NOT MATERIALIZED (
            awa.due_time(parent_step, run_at),
            coalesce(tags, ARRAY[]::text[]),
            coalesce(errors, jsonb_build_array()),
-           NULL::timestamptz
-      FROM locked_deferred_jobs
+           NULL::timestamptz, NULL, coalesce(first_deferred_at, deferred_at)
+      FROM (SELECT * FROM awa.deferred_jobs
+             WHERE job_id = ANY ((SELECT ids FROM jobs_outside_lanes)::bigint[])
+             ORDER BY job_id OFFSET 0) deferred
     UNION ALL
     SELECT job_id, kind, queue, state, priority, attempt, created_at, args, metadata,
            coalesce(run_at, created_at),
            coalesce(tags, ARRAY[]::text[]),
            coalesce(errors, jsonb_build_array()),
-           finalized_at
-      FROM locked_ended_jobs
+           finalized_at, NULL, NULL
+      FROM (SELECT * FROM awa.finished_jobs
+             WHERE job_id = ANY ((SELECT ids FROM jobs_outside_lanes)::bigint[]) OFFSET 0) ended
      WHERE %(ended)s
 ),
 
 -- 2. Check the jobs again, because they may have changed since the scan.
+checked_jobs AS MATERIALIZED (
+    SELECT j.id, j.lane_seq, j.deferred_at,
+           CASE WHEN {filter} THEN {skip_reason} ELSE 'filter_drift' END AS reason
+      FROM locked_jobs j
+),
 skip_reasons AS (
     -- The preview announced that the job would be skipped, or `pick` found a later decision.
     SELECT job_id AS id, reason, detail
@@ -135,28 +107,8 @@ skip_reasons AS (
      WHERE operation_id = %(id)s
        AND job_id BETWEEN (SELECT items[1] FROM chunk) AND (SELECT items[taken] FROM chunk)
     UNION ALL
-    -- The job has a dependency, or no longer matches the filter.
-    SELECT j.id, CASE WHEN {filter} THEN {skip_reason} ELSE 'filter_drift' END, NULL
-      FROM {jobs} j
-     WHERE ({filter} AND {skip_reason} IS NULL) IS NOT TRUE
-    UNION ALL
-    -- The job has a dependency that must be looked up. The rows are read only if any job can.
-    SELECT id, reason, NULL
-      FROM (SELECT j.id, {looked_up_reason} AS reason FROM {whole_jobs} j WHERE {look_up_hint}
-            OFFSET 0) looked_up
-     WHERE reason IS NOT NULL
-    UNION ALL
-    -- The job's kind no longer matches. Only set_kind and its undo change a kind, so the rows are
-    -- read only if such an operation has been active since this one was submitted.
-    SELECT j.id, 'filter_drift', NULL
-      FROM locked_jobs j
-     WHERE ({kind_filter}) IS NOT TRUE
-       AND EXISTS (
-           SELECT FROM awa.batch_operations other
-            WHERE (other.op_kind = 'set_kind' OR other.spec ->> 'op_kind' = 'set_kind')
-              AND (other.finalized_at < (SELECT own.submitted_at
-                                           FROM awa.batch_operations own
-                                          WHERE own.id = %(id)s)) IS NOT TRUE)
+    SELECT id, reason, NULL FROM checked_jobs WHERE reason IS NOT NULL
+    {other_skips}
 ),
 skipped_jobs AS MATERIALIZED (
     SELECT id, min(reason) AS reason, min(detail) AS detail
@@ -208,7 +160,7 @@ job_results AS (
 ),
 -- At most one for each item. A job that is both changed and skipped counts as changed.
 item_results AS (
-    SELECT DISTINCT ON (job_id) *, width_bucket(job_id, (SELECT items FROM chunk)) AS place
+    SELECT DISTINCT ON (job_id) *
       FROM job_results
      -- An open transaction holds the job or its unique key, so the item waits for a later pass.
      WHERE outcome <> 'locked'
@@ -235,17 +187,15 @@ new_items AS (
            result.lane_id, result.lane_seq, result.slot, result.attempt,
            -- Where the job was: its position, or since when it had been deferred. With these,
            -- several operations can be undone in turn. See awa.earlier_places.
-           nullif((SELECT awa.positions_by_item(items, ids, seqs) FROM chunk)[result.place], 0),
-           CASE WHEN result.job_id = (SELECT ids FROM deferral_times)
-                                     [width_bucket(result.job_id, (SELECT ids FROM deferral_times))]
+           found.lane_seq,
+           CASE WHEN found.deferred_at IS NOT NULL
                  AND result.before ->> 'state' NOT IN ('failed', 'cancelled')
-                THEN (SELECT since FROM deferral_times)
-                     [width_bucket(result.job_id, (SELECT ids FROM deferral_times))]
-           END,
+                THEN found.deferred_at END,
            NULL)::awa.new_item AS item
-      FROM item_results result
+      FROM item_results result FULL JOIN checked_jobs found ON found.id = result.job_id
      -- An announced skip may belong to a job between the chunk's items.
-     WHERE result.job_id = (SELECT items FROM chunk)[result.place]
+     WHERE coalesce(result.job_id = (SELECT items FROM chunk)
+                                    [width_bucket(result.job_id, (SELECT items FROM chunk))], false)
 ),
 
 -- 5. Record the results, and add their counts to the operation.
@@ -260,17 +210,14 @@ SELECT (updated.operation).*, updated.locked_s, updated.awaited_s, totals.sums, 
                          operation_progress.spread_from) updated
 
 
--- name: jobs_of_items
--- The jobs of a chunk's items, whether or not they are locked.
+-- name: other_skips
+-- Adds the reasons that must be looked up for a chunk's jobs, whether or not they are locked.
 -- index: the indexes of awa.job_places
-(SELECT * FROM awa.job_places WHERE id = ANY ((SELECT items FROM chunk)::bigint[]))
-
-
--- name: first_pending
--- Returns the first item of the next chunk.
--- bound: the items with a result that a later pass has to skip
--- params: id, after (job id)
-SELECT job_id FROM awa.items_after(%(id)s, %(after)s, 1, 'pending')
+UNION ALL
+SELECT id, reason, NULL
+  FROM (SELECT j.id, {skip_reason} AS reason FROM awa.job_places j
+         WHERE j.id = ANY ((SELECT items FROM chunk)::bigint[]) AND {look_up_hint} OFFSET 0) job
+ WHERE reason IS NOT NULL
 
 
 -- name: error_item
@@ -282,10 +229,6 @@ WITH errored_item AS (
     SELECT last_id AS job_id
       FROM awa.record_results(%(id)s, ARRAY[
                awa.settled_item(%(job_id)s, 'errored', %(reason)s, %(error)s)])
-), totals AS (
-    INSERT INTO awa.batch_operation_totals AS t (operation_id, outcome, reason, items)
-    SELECT %(id)s, 'errored', %(reason)s, 1 FROM errored_item
-    ON CONFLICT (operation_id, outcome, reason) DO UPDATE SET items = t.items + 1
 )
 UPDATE awa.batch_operations b
    SET errored = b.errored + 1,

@@ -59,7 +59,7 @@ async def _list(conn: Connection, operation_id: UUID, after: int, last_id: int) 
     statement = run.statement("run/scan_stored").format(
         filter=is_descendant.sql,
         lane_rows=run.statement("run/lane_rows"),
-        confirmed=sql.SQL("true"),
+        listing=run.statement("run/listing").format(confirmed=sql.SQL("true")),
     )
     params = {"ids": ids, "bound": last_id, "states": sorted(JobState), "left": None}
     (scanned,) = await run.rows_of(conn, statement, params | is_descendant.params)

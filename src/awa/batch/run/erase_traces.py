@@ -25,11 +25,6 @@ def conditions(job_filter: JobFilter) -> set[str]:
     return job_filter.given().keys() - {"large_args", "created_at_lt"}
 
 
-async def erase_mentions(conn: Connection, operation_id: UUID) -> None:
-    """Mark the operations and rules that name a value of the erasure's filter."""
-    await run.row(conn, "awa.erase_mentions", {"operation": operation_id})
-
-
 async def erase_edits(
     conn: Connection, operation_id: UUID, job_filter: JobFilter, cursor: Cursor, rows: int
 ) -> Cursor | None:

@@ -12,12 +12,12 @@ RETURNING id
 
 -- name: begin_scan
 -- Stores the limits of a scan: the highest job id, and a snapshot.
--- params: id, phase, now (null: the clock)
+-- params: id, cursor (the first position), now (null: the clock)
 UPDATE awa.batch_operations o
    SET started_at = coalesce(%(now)s::timestamptz, clock_timestamp()),
        scan_bound = (SELECT p.last_value FROM awa.job_positions p),
        total_matched = 0,
-       cursor = jsonb_build_object('phase', %(phase)s::text, 'seen', pg_current_snapshot()::text)
+       cursor = %(cursor)s || jsonb_build_object('seen', pg_current_snapshot()::text)
  WHERE o.id = %(id)s
 RETURNING o.*
 

@@ -6,7 +6,7 @@ later. Active operations, and those that are being undone, stay.
 
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Final
 
 from awa.core.db import run
 from awa.core.db.run import Connection
@@ -26,8 +26,8 @@ async def delete_expired(conn: Connection, now: datetime | None = None) -> int:
     deleted = 0
     while deleted < CHUNK_ITEMS:
         chunk = await _chunk(conn, None, now)
-        deleted += chunk["items"] + chunk["operations"]
-        if not chunk["found"]:
+        deleted += chunk.items + chunk.operations
+        if not chunk.more:
             break
     return min(deleted, CHUNK_ITEMS)
 
@@ -59,16 +59,14 @@ async def purge_chunk(conn: Connection, before: datetime, *, now: datetime | Non
         raise invalid_field("before", f"expected a time with a UTC offset, got {before!r}")
     if before > (now or datetime.now(UTC)):
         raise invalid_field("before", f"must not lie in the future, got {before.isoformat()}")
-    chunk = await _chunk(conn, before, now)
-    return Purged(chunk["operations"], chunk["items"], more=bool(chunk["found"]))
+    return await _chunk(conn, before, now)
 
 
-async def _chunk(conn: Connection, before: datetime | None, now: datetime | None) -> dict[str, Any]:
+async def _chunk(conn: Connection, before: datetime | None, now: datetime | None) -> Purged:
     """Return what one transaction deleted."""
     async with conn.transaction():
         chosen = await run.value(conn, "run/expired", {"before": before, "now": now})
         if chosen is None:
-            return {"found": False, "items": 0, "operations": 0}
-        chunk = await run.row(conn, "run/expire", {"id": chosen, "items": CHUNK_ITEMS})
-    assert chunk is not None, "a select without FROM returns a row"
-    return {"found": True, **chunk}
+            return Purged(0, 0, more=False)
+        (chunk,) = await run.rows(conn, "run/expire", {"id": chosen, "items": CHUNK_ITEMS})
+    return Purged(chunk["operations"], chunk["items"], more=True)

@@ -61,6 +61,7 @@ PAGE_LANES: Final = 500
 COMPARE_MAX_MS: Final = 60_000
 SORTED_LANE_ROWS_MAX: Final = 100_000
 PLACES: Final = {
+    "deferred": sql.Identifier("awa", "deferred_places"),
     "running": sql.Identifier("awa", "running_jobs"),
     "ended": sql.Identifier("awa", "finished_places"),
 }
@@ -127,12 +128,6 @@ def _prefilter(job_filter: JobFilter, *, with_copies: bool) -> Predicate:
             update={"state": job_filter.state, "states": job_filter.states}
         )
     return compile_prefilter(job_filter, with_unchecked=True)
-
-
-def _page_in_id_order(scanned: Mapping[str, Any], cursor: Cursor, rows: int) -> ScannedPage:
-    """Return the result of a walk by job id. A page with fewer than `rows` rows ends the phase."""
-    following = None if scanned["walked"] < rows else cursor | {"id": scanned["last_id"]}
-    return ScannedPage(scanned["walked"], scanned["listed"], following)
 
 
 class Scan:
@@ -221,14 +216,12 @@ class Scan:
                 return await self._given_ids(cursor, self._list_ids)
             case "ruled" | "started":
                 return await self._moved(cursor)
-            case "undone":
-                return await self._undone(cursor, rows)
             case "stored":
                 return await self._stored(cursor, rows)
             case "compared":
                 return await self._compared()
             case "mentions":
-                await erase_traces.erase_mentions(self._conn, self._operation.id)
+                await run.row(self._conn, "awa.erase_mentions", {"operation": self._operation.id})
                 return ScannedPage(0, 0, None)
             case "edits":
                 erasure = self._operation.id
@@ -237,14 +230,8 @@ class Scan:
                 )
                 is_full_page = next_cursor and next_cursor["after"]
                 return ScannedPage(rows if is_full_page else 0, 0, next_cursor)
-            case "deferred":
-                # Available jobs can be parked here, for example to wait for a concurrency key.
-                parked_only = self._filter.state is JobState.AVAILABLE
-                return await self._in_id_order(
-                    "run/scan_deferred", cursor, rows, parked_only=parked_only
-                )
-            case phase if phase in PLACES:
-                return await self._in_id_order("run/scan_places", cursor, rows)
+            case "deferred" | "running" | "ended" | "undone":
+                return await self._in_id_order(cursor, rows)
             case "late" | "owed" if cursor.get("is_whole"):
                 return ScannedPage(0, 0, None)
             case _:  # window, late, owed and since
@@ -374,32 +361,32 @@ class Scan:
         ids: list[int] = await run.value(self._conn, "run/held_ids", params)
         return ids
 
-    async def _in_id_order(self, name: str, cursor: Cursor, rows: int, **more: Any) -> ScannedPage:
+    async def _in_id_order(self, cursor: Cursor, rows: int) -> ScannedPage:
+        """Walk by job id. A page with fewer than `rows` rows ends the phase."""
+        is_deferred = cursor["phase"] == "deferred"
         params = {
             "after": cursor.get("id", 0),
             "queue": self._filter.queue,
             "rows": rows,
             "states": sorted(self._spec.states),
-            "letters": self._spec.jobs.letters,  # whether to list dead letters
-            **more,
-        }
-        scanned = await self._list(name, params, places=PLACES.get(cursor["phase"]))
-        return _page_in_id_order(scanned, cursor, rows)
-
-    async def _undone(self, cursor: Cursor, rows: int) -> ScannedPage:
-        params = {
+            "letters": None if is_deferred else self._spec.jobs.letters,
+            # Available jobs can be parked, for example to wait for a concurrency key.
+            "parked_only": is_deferred and self._filter.state is JobState.AVAILABLE,
             "undo_of": self._operation.undo_of,
-            "after": cursor.get("id", 0),
-            "rows": rows,
         }
-        scanned = await self._list("run/scan_undone", params)
-        return _page_in_id_order(scanned, cursor, rows)
+        if cursor["phase"] == "undone":
+            scanned = await self._list("run/scan_undone", params)
+        else:
+            scanned = await self._list("run/scan_places", params, places=PLACES[cursor["phase"]])
+        following = None if scanned["walked"] < rows else cursor | {"id": scanned["last_id"]}
+        return ScannedPage(scanned["walked"], scanned["listed"], following)
 
     async def _lanes(self, cursor: Cursor, rows: int) -> ScannedPage:
         job_filter = self._filter
         params = {
             "queues": job_filter.queues if job_filter.queue is None else [job_filter.queue],
             "priority": job_filter.priority,
+            "phase": cursor["phase"],
             "lanes": PAGE_LANES,
             "lane": cursor.get("lane", 0),
             "after": cursor.get("seq", 0),
@@ -409,11 +396,18 @@ class Scan:
             "seen": cursor["seen"],
             "until": cursor.get("until", cursor["seen"]),
         }
-        scanned = await self._list("run/scan_lanes", params, walk=f"run/walk_{cursor['phase']}")
+        is_window = cursor["phase"] == "window"
+        by_position = is_window or cursor["phase"] == "owed"
+        scanned = await self._list(
+            "run/scan_lanes",
+            params,
+            walk=run.statement("run/walk_positions" if by_position else "run/walk_transactions"),
+            may_have_late=run.statement("run/may_have_late") if is_window else sql.SQL("NULL"),
+        )
         position = scanned["position"]
         following = cursor | position if position else None
         is_whole = (
-            cursor["phase"] == "window"
+            is_window
             and cursor.get("whole_to", [0, 0]) == [params["lane"], params["after"]]
             and not scanned["may_have_late"]
         )
@@ -422,29 +416,18 @@ class Scan:
         return ScannedPage(scanned["walked"], scanned["listed"], following, is_whole)
 
     async def _list(
-        self,
-        name: str,
-        params: Mapping[str, Any],
-        *,
-        walk: str | None = None,
-        places: sql.Composable | None = None,
+        self, name: str, params: Mapping[str, Any], **holes: sql.Composable
     ) -> dict[str, Any]:
-        """Run a statement that adds the jobs that match the filter.
-
-        `holes` has the SQL for placeholders such as `{filter}`. Each statement uses some of them.
-        """
-        holes = {"filter": self._predicate.sql, "jobs": self._spec.jobs.by_id, "places": places}
-        holes["lane_rows"] = run.statement("run/lane_rows")
-        holes["confirmed"] = (
-            sql.SQL("true") if self._operation.confirmed is None else run.statement("run/confirmed")
+        """Run a statement that adds the matching jobs. `holes` has the SQL for its own names."""
+        takes_all = self._operation.confirmed is None
+        confirmed = sql.SQL("true") if takes_all else run.statement("run/confirmed")
+        statement = run.statement(name).format(
+            filter=self._predicate.sql,
+            jobs=self._spec.jobs.by_id,
+            lane_rows=run.statement("run/lane_rows"),
+            listing=run.statement("run/listing").format(confirmed=confirmed),
+            **holes,
         )
-        if walk is not None:
-            holes["walk"] = run.statement(walk)
-            is_window = walk == "run/walk_window"
-            holes["may_have_late"] = (
-                run.statement("run/may_have_late") if is_window else sql.SQL("NULL")
-            )
-        statement = run.statement(name).format(**holes)
         common = {
             "id": self._operation.id,
             "bound": self._operation.scan_bound,
@@ -453,5 +436,5 @@ class Scan:
         rows = await run.rows_of(
             self._conn, statement, {**common, **params, **self._predicate.params}
         )
-        self._unconfirmed_in_page = rows[0].get("later", 0)
+        self._unconfirmed_in_page = rows[0]["later"]
         return rows[0]

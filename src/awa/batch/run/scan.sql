@@ -6,6 +6,20 @@ p.id <@ (SELECT coalesce(range_agg(c.ids), int8multirange()) FROM awa.confirmed_
             AND c.block = ANY (ARRAY(SELECT DISTINCT f.id >> 12 FROM matched f)))
 
 
+-- name: listing
+-- Adds the `item` of each confirmed job in `matched`, and counts the new items and the other jobs.
+-- index: batch_operation_blocks primary key
+-- params: id (operation), left (items that may still be listed; null: any number)
+-- Jobs that were added before don't count towards the limit.
+listed AS (
+    SELECT * FROM awa.list_items(%(id)s, ARRAY(SELECT p.item FROM matched p WHERE {confirmed}),
+                                 %(left)s) job_id
+), counts AS (
+    SELECT count(*) AS listed, (SELECT count(*) FROM matched p WHERE NOT {confirmed}) AS later
+      FROM listed
+)
+
+
 -- name: held_ids
 -- Returns the next ids of jobs that were affected by rules in force during an operation's scan.
 -- index: rules (ended_at) and the partial index, rule_jobs primary key
@@ -88,80 +102,33 @@ j.id <= %(bound)s AND (%(ids)s::bigint[] IS NULL OR j.id = ANY (%(ids)s::bigint[
 -- Adds all jobs that a comparison selects. Until its result replaces it, `before` has their note.
 -- index: the indexes of {places}
 -- bound: the backlog; the caller sets a statement timeout
--- params: id (operation), left (items that may be listed; null: any number), and the parameters of
---         {places}
+-- params: the parameters of {places} and {listing}
 WITH matched AS MATERIALIZED (
-    SELECT j.id, j.lane_id, j.lane_seq, j.slot, j.note FROM {places} j
-), listed AS (
-    SELECT * FROM awa.list_items(%(id)s, ARRAY(
-        SELECT awa.pending_item(p.id, p.lane_id, p.lane_seq, p.slot, p_note => p.note)
-          FROM matched p WHERE {confirmed}), %(left)s) job_id
-)
-SELECT count(*) AS listed, (SELECT count(*) FROM matched p WHERE NOT {confirmed}) AS later
-  FROM listed
-
-
--- name: scan_deferred
--- Adds a page of matching deferred jobs, by job id.
--- index: deferred_jobs (queue, job_id) for one queue, else its primary key; batch_operation_blocks
---         primary key
--- params: id (operation), after (job id), bound (greatest job id), queue (null: any), states
---         (eligible ones), parked_only (available ones alone), rows, left (items that may still be
---         listed; null: any number), and the parameters of the filter
--- Jobs that were added before don't count towards the limit.
-WITH page AS MATERIALIZED (
-    SELECT j.id, j.state = ANY (%(states)s) AND ({filter}) AS matches
-      FROM (SELECT d.job_id AS id, d.kind, d.queue, d.state, d.priority, d.attempt, d.created_at,
-                   awa.due_time(d.parent_step, d.run_at) AS run_at, d.args,
-                   awa.shown_metadata(d.parent_step, d.run_at, d.metadata) AS metadata,
-                   coalesce(d.tags, ARRAY[]::text[]) AS tags,
-                   coalesce(d.errors, jsonb_build_array()) AS errors,
-                   NULL::timestamptz AS finalized_at
-              FROM awa.deferred_jobs d
-             WHERE d.job_id > %(after)s AND d.job_id <= %(bound)s
-               AND (%(queue)s::text IS NULL OR d.queue = %(queue)s)
-               AND (NOT %(parked_only)s::boolean OR d.state = 'available')
-             ORDER BY d.job_id
-             LIMIT %(rows)s) j
-), matched AS NOT MATERIALIZED (
-    SELECT * FROM page p WHERE p.matches
-), listed AS (
-    SELECT * FROM awa.list_items(%(id)s, ARRAY(
-        SELECT awa.pending_item(p.id)
-          FROM matched p WHERE {confirmed}), %(left)s) job_id
-)
-SELECT count(*) AS walked, max(k.id) AS last_id, (SELECT count(*) FROM listed) AS listed,
-       (SELECT count(*) FROM matched p WHERE NOT {confirmed}) AS later
-  FROM page k
+    SELECT j.id, awa.pending_item(j.id, j.lane_id, j.lane_seq, j.slot, p_note => j.note) AS item
+      FROM {places} j
+), {listing}
+SELECT * FROM counts
 
 
 -- name: scan_ids
 -- Adds a page of matching jobs that are selected by id.
--- index: the indexes of {jobs} for ids; batch_operation_blocks primary key
+-- index: the indexes of {jobs} for ids
 -- bound: the ids given
--- params: id (operation), ids (the page), left (items that may still be listed; null: any number),
---         and the parameters of the filter
--- Jobs that were added before don't count towards the limit.
+-- params: ids (the page), bound (greatest job id), and the parameters of the filter and {listing}
 WITH matched AS MATERIALIZED (
-    SELECT j.id, j.lane_id, j.lane_seq, j.slot
+    SELECT j.id, awa.pending_item(j.id, j.lane_id, j.lane_seq, j.slot) AS item
       FROM {jobs} j
      WHERE j.id = ANY (%(ids)s::bigint[]) AND j.id <= %(bound)s AND {filter}
-), listed AS (
-    SELECT * FROM awa.list_items(%(id)s, ARRAY(
-        SELECT awa.pending_item(p.id, p.lane_id, p.lane_seq, p.slot)
-          FROM matched p WHERE {confirmed}), %(left)s) job_id
-)
-SELECT count(*) AS listed, (SELECT count(*) FROM matched p WHERE NOT {confirmed}) AS later
-  FROM listed
+), {listing}
+SELECT * FROM counts
 
 
 -- name: scan_lanes
 -- Adds a page of matching jobs in lanes. A page goes on in the next lane until it is full.
 -- index: lanes primary key; the indexes of the walk; ready_tombstones (lane_id, first_seq)
 -- bound: `lanes` lanes and `rows` rows
--- params: id (operation); lane, after_txid and after (where the page begins); queues and priority
---         (null: any); bound (greatest job id); left (items that may still be listed; null: any
---         number); the parameters of the walk, and the parameters of the filter
+-- params: lane, after_txid and after (where the page begins); queues and priority (null: any);
+--         bound (greatest job id); the parameters of the walk, the filter and {listing}
 -- Tombstones are read once per lane, because a probe per row would cost more than the row. The
 -- lateral joins keep the order of the lanes, and end when the page is full.
 WITH lanes AS MATERIALIZED (
@@ -200,20 +167,17 @@ WITH lanes AS MATERIALIZED (
              FROM seen s) k
      LIMIT %(rows)s
 ), matched AS NOT MATERIALIZED (
-    SELECT * FROM page p WHERE p.matches AND p.dead IS NOT TRUE
-), listed AS (
-    SELECT * FROM awa.list_items(%(id)s, ARRAY(
-        SELECT awa.pending_item(p.id, p.lane_id, p.lane_seq, p.slot)
-          FROM matched p WHERE {confirmed}), %(left)s) job_id
-)
+    SELECT id, awa.pending_item(id, lane_id, lane_seq, slot) AS item
+      FROM page WHERE matches AND dead IS NOT TRUE
+), {listing}
 -- Where the next page begins: after the last row of a full page, or else in the next lane.
-SELECT (SELECT count(*) FROM page) AS walked, (SELECT count(*) FROM listed) AS listed,
-       (SELECT count(*) FROM matched p WHERE NOT {confirmed}) AS later,
+SELECT (SELECT count(*) FROM page) AS walked, counts.*,
        coalesce((SELECT jsonb_build_object('lane', lane_id, 'txid', txid::text, 'seq', lane_seq)
                    FROM (SELECT * FROM page OFFSET %(rows)s - 1) last),
                 (SELECT jsonb_build_object('lane', max(lane_id) + 1, 'txid', '0', 'seq', 0)
                    FROM lanes HAVING count(*) = %(lanes)s)) AS position,
        {may_have_late} AS may_have_late
+  FROM counts
 
 
 -- name: may_have_late
@@ -234,9 +198,11 @@ EXISTS (
 
 
 -- name: scan_places
--- Adds a page of matching running or ended jobs, by job id.
--- index: the indexes of {places} for id; dlq_entries and batch_operation_blocks primary keys
--- params: as scan_deferred, without parked_only; letters (see JobSource)
+-- Adds a page of matching deferred, running or ended jobs, by job id.
+-- index: the indexes of {places} for id, or for queue and id; dlq_entries primary key
+-- params: after (job id), bound (greatest job id), queue (null: any), states (eligible ones),
+--         parked_only (available ones alone), letters (see JobSource), rows, and the parameters of
+--         the filter and {listing}
 WITH page AS MATERIALIZED (
     SELECT j.id, j.state = ANY (%(states)s) AND ({filter})
                  AND (%(letters)s::boolean IS NULL OR %(letters)s::boolean = EXISTS (
@@ -244,25 +210,19 @@ WITH page AS MATERIALIZED (
       FROM (SELECT k.* FROM {places} k
              WHERE k.id > %(after)s AND k.id <= %(bound)s
                AND (%(queue)s::text IS NULL OR k.queue = %(queue)s)
+               AND (NOT %(parked_only)s::boolean OR k.state = 'available')
              ORDER BY k.id
              LIMIT %(rows)s) j
 ), matched AS NOT MATERIALIZED (
-    SELECT * FROM page p WHERE p.matches
-), listed AS (
-    SELECT * FROM awa.list_items(%(id)s, ARRAY(
-        SELECT awa.pending_item(p.id)
-          FROM matched p WHERE {confirmed}), %(left)s) job_id
-)
-SELECT count(*) AS walked, max(k.id) AS last_id, (SELECT count(*) FROM listed) AS listed,
-       (SELECT count(*) FROM matched p WHERE NOT {confirmed}) AS later
-  FROM page k
+    SELECT id, awa.pending_item(id) AS item FROM page WHERE matches
+), {listing}
+SELECT * FROM (SELECT count(*) AS walked, max(id) AS last_id FROM page) walk, counts
 
 
 -- name: scan_undone
 -- Adds a page of jobs that an operation changed and no other undo has restored, by job id.
 -- index: batch_operation_blocks primary key, batch_operations (undo_of)
--- params: id (the undo), undo_of (what it takes back), after (job id), rows, left (items that may
---         still be listed; null: any number)
+-- params: id (the undo), undo_of (what it takes back), after (job id), rows, and those of {listing}
 -- The operation has ended, so its items don't change, and the statement run/expire keeps them
 -- while the undo is active. Of a rerun, the copies are added. The submission has confirmed the jobs
 -- of a search.
@@ -274,14 +234,10 @@ WITH page AS MATERIALIZED (
       FROM awa.batch_operations u, awa.items_of(u.id, ARRAY(SELECT id FROM page)) k
      WHERE u.undo_of = %(undo_of)s AND u.id <> %(id)s AND k.state = 'processed'
 ), matched AS NOT MATERIALIZED (
-    SELECT * FROM page p WHERE p.state = 'processed' AND p.id NOT IN (SELECT job_id FROM restored)
-), listed AS (
-    SELECT * FROM awa.list_items(%(id)s, ARRAY(
-        SELECT awa.pending_item(p.id, p.lane_id, p.lane_seq, p.slot)
-          FROM matched p WHERE {confirmed}), %(left)s) job_id
-)
-SELECT count(*) AS walked, max(p.job_id) AS last_id, (SELECT count(*) FROM listed) AS listed
-  FROM page p
+    SELECT id, awa.pending_item(id, lane_id, lane_seq, slot) AS item
+      FROM page WHERE state = 'processed' AND id NOT IN (SELECT job_id FROM restored)
+), {listing}
+SELECT * FROM (SELECT count(*) AS walked, max(job_id) AS last_id FROM page) walk, counts
 
 
 -- name: snapshot
@@ -289,73 +245,48 @@ SELECT count(*) AS walked, max(p.job_id) AS last_id, (SELECT count(*) FROM liste
 SELECT pg_current_snapshot()::text AS snapshot
 
 
--- name: walk_late
--- Returns late rows below the lane's cursor, by transaction.
+-- name: walk_transactions
+-- Returns the late rows below the lane's cursor, or in the phase `since` the rows that entered the
+-- lane after the scan began, among which may be older jobs.
 -- index: ready_entries (lane_id, txid, lane_seq)
--- params: until (snapshot), rows
+-- bound: `rows` rows; `late` also passes the index entries of the other new rows, as a claim does
+-- params: phase, seen (snapshot of the scan's beginning), until (snapshot), rows
 -- Of two lower bounds, PostgreSQL may start at the row comparison. So that includes the other one,
 -- or the first page would read the index entries of the lane's whole history.
-SELECT w.*, w.lane_seq < h.cursor AND w.lane_seq >= h.trusted_from
-   AND NOT pg_visible_in_snapshot(w.txid, h.seen) AS due
-  FROM awa.lane_rows w, (SELECT pg_snapshot_xmin(h.seen)) s(txid)
- WHERE w.lane_id = h.lane_id AND w.txid >= s.txid
-   AND (w.txid, w.lane_seq) > (greatest(h.after_txid, s.txid),
-                               CASE WHEN h.after_txid >= s.txid THEN h.after ELSE 0 END)
-   AND w.txid < pg_snapshot_xmax(%(until)s::text::pg_snapshot)
- ORDER BY w.txid, w.lane_seq
- LIMIT %(rows)s
-
-
--- name: walk_owed
--- Returns the pending ranges below the lane's cursor, by position.
--- index: ready_entries (lane_id, lane_seq)
--- params: upto (position), rows
-SELECT w.*, true AS due
-  FROM unnest(h.owed) WITH ORDINALITY g(span, n)
- CROSS JOIN LATERAL (
-       SELECT k.* FROM awa.lane_rows k
-        WHERE k.lane_id = h.lane_id AND k.lane_seq >= greatest(lower(g.span), h.after + 1)
-          AND k.lane_seq < upper(g.span) AND k.lane_seq <= %(upto)s
-        ORDER BY k.lane_seq LIMIT %(rows)s) w
- WHERE upper(g.span) > h.after
- ORDER BY g.n, w.lane_seq
- LIMIT %(rows)s
-
-
--- name: walk_since
--- Returns rows that entered the lane after the scan began, by transaction. Older jobs may be among
--- them.
--- index: ready_entries (lane_id, txid, lane_seq)
--- params: seen (snapshot of the scan's beginning), until, rows
--- For the lower bounds, see run/walk_late.
 SELECT w.*,
-       w.lane_seq >= h.trusted_from AND NOT pg_visible_in_snapshot(w.txid,
-           %(seen)s::text::pg_snapshot)
+       w.lane_seq >= h.trusted_from AND NOT pg_visible_in_snapshot(w.txid, s.seen)
        AND (w.lane_seq >= h.cursor OR w.lane_seq <@ (SELECT awa.in_memory(h.owed))
             OR NOT pg_visible_in_snapshot(w.txid, h.seen)) AS due
-  FROM awa.lane_rows w, (SELECT pg_snapshot_xmin(%(seen)s::text::pg_snapshot)) s(txid)
+  FROM awa.lane_rows w,
+       (SELECT seen, pg_snapshot_xmin(seen) AS txid
+          FROM (SELECT CASE %(phase)s::text WHEN 'late' THEN h.seen
+                            ELSE %(seen)s::text::pg_snapshot END) k(seen)) s
  WHERE w.lane_id = h.lane_id AND w.txid >= s.txid
    AND (w.txid, w.lane_seq) > (greatest(h.after_txid, s.txid),
                                CASE WHEN h.after_txid >= s.txid THEN h.after ELSE 0 END)
    AND w.txid < pg_snapshot_xmax(%(until)s::text::pg_snapshot)
+   AND (%(phase)s::text <> 'late' OR w.lane_seq < h.cursor)
  ORDER BY w.txid, w.lane_seq
  LIMIT %(rows)s
 
 
--- name: walk_window
--- Returns the pending rows and those from the lane's cursor on, by position, up to the last position
--- before the scan. A cursor that passes a held flood during the scan thus changes nothing.
--- index: ready_entries (lane_id, lane_seq)
--- params: upto (position), rows
+-- name: walk_positions
+-- Returns the pending rows, and in the phase `window` those from the lane's cursor on, up to the
+-- last position before the scan. A cursor that passes a held flood during it thus changes nothing.
+-- index: ready_entries (lane_id, lane_seq); the indexes of awa.behind_tombstones
+-- params: phase, upto (position), rows
+-- The lateral join keeps the order of the positions.
 SELECT w.*, true AS due
-  FROM unnest((h.owed + int8multirange(int8range(h.first_waiting, NULL)))
-              * int8multirange(int8range(h.after + 1, NULL))) WITH ORDINALITY g(span, n)
+  FROM (SELECT (h.owed + CASE %(phase)s::text WHEN 'owed' THEN int8multirange()
+                              ELSE int8multirange(int8range(h.first_waiting, NULL)) END)
+               * int8multirange(int8range(h.after + 1, NULL))) s(seqs),
+       unnest(CASE WHEN lower(s.seqs) <= h.last_dead THEN awa.behind_tombstones(h.lane_id, s.seqs)
+                   ELSE s.seqs END) span
  CROSS JOIN LATERAL (
        SELECT k.* FROM awa.lane_rows k
-        WHERE k.lane_id = h.lane_id AND k.lane_seq >= lower(g.span)
-          AND k.lane_seq <= least(upper(g.span) - 1, %(upto)s)
+        WHERE k.lane_id = h.lane_id AND k.lane_seq >= lower(span)
+          AND k.lane_seq <= least(upper(span) - 1, %(upto)s)
         ORDER BY k.lane_seq LIMIT %(rows)s) w
- ORDER BY g.n, w.lane_seq
  LIMIT %(rows)s
 
 

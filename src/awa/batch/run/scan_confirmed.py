@@ -13,7 +13,6 @@ from awa.batch.operation import BatchOperation
 from awa.batch.request.candidates import matching
 from awa.batch.request.plan import ParsedOperation
 from awa.batch.request.time_limits import rows_if_quick
-from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.query.filter import is_by_id
 
@@ -26,15 +25,7 @@ BACKLOG_MIN_FACTOR: Final = 10
 _NARROWING_FIELDS: Final = {"queue", "queues", "priority", "state"}
 
 
-async def begin_if_faster(
-    conn: Connection, operation: BatchOperation, parsed: ParsedOperation
-) -> None:
-    """Turn a scan that has just begun into a lookup, if that is faster."""
-    if await _is_faster(conn, operation, parsed):
-        await run.count(conn, "run/begin_lookup", {"id": operation.id, "key": POSITION})
-
-
-async def _is_faster(conn: Connection, operation: BatchOperation, parsed: ParsedOperation) -> bool:
+async def is_faster(conn: Connection, operation: BatchOperation, parsed: ParsedOperation) -> bool:
     """Return whether the confirmed jobs are a small part of the jobs that a walk would read."""
     confirmed = operation.confirmed or 0
     if not 0 < confirmed <= CONFIRMED_MAX_JOBS or _needs_its_phases(operation, parsed):

@@ -18,10 +18,3 @@ SELECT ARRAY(
            generate_series(lower(span), upper(span) - 1) job_id
      WHERE c.operation_id = %(id)s AND c.block >= %(after)s::bigint >> 12 AND job_id > %(after)s
      ORDER BY c.block, job_id LIMIT %(rows)s)
-
-
--- name: begin_lookup
--- Adds the first position of a lookup to the cursor of a scan that has just begun.
--- params: id, key
-UPDATE awa.batch_operations o SET cursor = o.cursor || jsonb_build_object(%(key)s::text, 0)
- WHERE o.id = %(id)s

@@ -57,8 +57,8 @@ SELECT count(*) AS walked, max(job_id) AS last_id, (SELECT by_lanes FROM way),
 -- in the ring that matches.
 -- index: primary keys; the indexes of {lane_rows}
 -- bound: the rows of the given jobs
--- params: id (operation), ids, bound (greatest job id), states (eligible ones), left (items that
---         may still be listed; null: any number), and the parameters of the filter
+-- params: ids, bound (greatest job id), states (eligible ones), and the parameters of the filter
+--         and {listing}
 WITH lookup AS MATERIALIZED (
     SELECT %(ids)b::bigint[] AS ids
 ), in_any_state AS MATERIALIZED (
@@ -72,18 +72,14 @@ WITH lookup AS MATERIALIZED (
             OFFSET 0) j
      WHERE j.id <= %(bound)s AND {filter}
 ), matched AS NOT MATERIALIZED (
-    SELECT * FROM in_any_state m WHERE m.state = ANY (%(states)s)
-), listed AS (
-    SELECT * FROM awa.list_items(%(id)s, ARRAY(
-        SELECT awa.pending_item(p.id, p.lane_id, p.lane_seq, p.slot, CASE  -- see awa.pick_chunk
-                   WHEN p.state = 'completed' AND p.lane_id IS NOT NULL THEN p.attempt END)
-          FROM matched p WHERE {confirmed}), %(left)s) job_id
-)
-SELECT (SELECT count(*) FROM listed) AS listed,
-       (SELECT count(*) FROM matched p WHERE NOT {confirmed}) AS later,
-       ARRAY(SELECT m.id FROM in_any_state m
-              WHERE m.state IN ('left', 'recorded')
-                AND m.id NOT IN (SELECT job_id FROM listed)) AS leftovers
+    SELECT id, awa.pending_item(id, lane_id, lane_seq, slot, CASE  -- see awa.pick_chunk
+                   WHEN state = 'completed' AND lane_id IS NOT NULL THEN attempt END) AS item
+      FROM in_any_state WHERE state = ANY (%(states)s)
+), {listing}
+SELECT *, ARRAY(SELECT m.id FROM in_any_state m
+                 WHERE m.state IN ('left', 'recorded')
+                   AND m.id NOT IN (SELECT job_id FROM listed)) AS leftovers
+  FROM counts
 
 
 -- name: lane_rows

@@ -179,13 +179,11 @@ async def begin(conn: Connection, operation: BatchOperation, context: StepContex
         # They hand back their prefetched jobs, which the scan must find.
         await confirm_rule(conn, operation.id, HAND_BACK_MAX_S)
     await context.set_state(conn, operation, OperationState.SCANNING)
-    params = {
-        "id": operation.id,
-        "phase": parsed.spec.jobs.phases(parsed.filter)[0],
-        "now": context.now,
-    }
+    cursor: dict[str, Any] = {"phase": parsed.spec.jobs.phases(parsed.filter)[0]}
+    if await scan_confirmed.is_faster(conn, operation, parsed):
+        cursor[scan_confirmed.POSITION] = 0
+    params = {"id": operation.id, "cursor": Jsonb(cursor), "now": context.now}
     await run.row(conn, "run/begin_scan", params)
-    await scan_confirmed.begin_if_faster(conn, operation, parsed)
 
 
 async def _needs_approval_now(

@@ -134,9 +134,6 @@ DECLARE
 BEGIN
     IF cardinality(results) = 0 THEN RETURN; END IF;
     PERFORM awa.record_results(p_operation, results);
-    INSERT INTO awa.batch_operation_totals AS total (operation_id, outcome, reason, items)
-    VALUES (p_operation, 'processed', 'changed', cardinality(results))
-    ON CONFLICT (operation_id, outcome, reason) DO UPDATE SET items = total.items + excluded.items;
     UPDATE awa.batch_operations operation SET processed = operation.processed + cardinality(results)
      WHERE operation.id = p_operation;
 END $$;

@@ -40,7 +40,6 @@ DECLARE
     jobs record;
 BEGIN
     PERFORM set_config('awa.in_bulk', 'on', true);  -- see awa.report_failed_children
-    PERFORM set_config('awa.chunk_of', p_id::text, true);  -- see awa.undo_changes
 
     -- 1. Take the next pending items.
     SELECT coalesce(array_agg(job_id), '{}') AS ids,
@@ -95,20 +94,6 @@ DECLARE
 BEGIN
     FETCH chunk INTO taken, items, ids, lanes, seqs, slots, rest, cursor, pause_s;
     CLOSE chunk;
-END $$;
-
--- Returns the positions of a chunk's jobs in the order of its items. Jobs that aren't locked in a
--- lane get 0, because subscripts are slow in an array with nulls.
--- params: items, ids and seqs of awa.picked_chunk
-CREATE OR REPLACE FUNCTION awa.positions_by_item(p_items bigint[], p_ids bigint[], p_seqs bigint[])
-RETURNS bigint[]
-LANGUAGE plpgsql IMMUTABLE AS $$
-BEGIN
-    IF p_ids = p_items THEN
-        RETURN array_replace(p_seqs, NULL, 0);
-    END IF;
-    RETURN ARRAY(SELECT coalesce(max(u.seq), 0) FROM unnest(p_ids || p_items, p_seqs) u(id, seq)
-                  GROUP BY u.id ORDER BY u.id);
 END $$;
 
 -- Returns a started cancel or erase operation that hasn't reached this job yet.
@@ -167,10 +152,6 @@ BEGIN
     WITH sums AS (
         SELECT *
           FROM jsonb_to_recordset(p_sums) s(state text, reason text, items int, last_id bigint)
-    ), totals AS (
-        INSERT INTO awa.batch_operation_totals AS t (operation_id, outcome, reason, items)
-        SELECT p_id, s.state, s.reason, s.items FROM sums s
-        ON CONFLICT (operation_id, outcome, reason) DO UPDATE SET items = t.items + excluded.items
     )
     UPDATE awa.batch_operations b
        SET processed = b.processed + c.processed,

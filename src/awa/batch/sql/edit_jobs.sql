@@ -47,28 +47,19 @@ LANGUAGE sql IMMUTABLE
                 ELSE p_before - ARRAY['digest', 'unique_key', 'concurrency_key', 'instead_of_kind',
                                       'instead_of_unique_key', 'instead_of_limit'] END;
 
--- Returns the results for jobs that can't have their unique keys: unique_conflict with the holder,
--- or locked if an open transaction holds the key.
-CREATE OR REPLACE FUNCTION awa.key_conflicts(p_ids bigint[], p_holders bigint[])
-RETURNS SETOF awa.change_result
-LANGUAGE sql STABLE BEGIN ATOMIC
-    SELECT r.* FROM unnest(p_ids, p_holders) u(id, holder), awa.key_conflict(u.id, u.holder) r;
-END;
-
--- As awa.take_keys, with the results of awa.key_conflicts.
+-- As awa.take_keys, with the results of awa.key_conflict.
 CREATE OR REPLACE FUNCTION awa.refused_keys(p_ids bigint[], p_recipes bytea[], p_queues text[],
                                             p_states text[]) RETURNS SETOF awa.change_result
 LANGUAGE sql VOLATILE AS $$
-    SELECT c.* FROM (SELECT array_agg(t.job_id) AS ids, array_agg(t.holder) AS holders
-                       FROM awa.take_keys(p_ids, p_recipes, p_queues, p_states) t) k,
-                    awa.key_conflicts(k.ids, k.holders) c;
+    SELECT c.* FROM awa.take_keys(p_ids, p_recipes, p_queues, p_states) t,
+                    awa.key_conflict(t.job_id, t.holder) c;
 $$;
 
 -- Writes the edits of locked jobs, and updates their keys.
 -- moves: available | scheduled | retryable | failed | cancelled -> the same
 -- index: rows by address; unique_keys, dlq_entries and concurrency_admissions primary keys
 -- bound: the given rows
--- Returns for each job moved, its skip_reason, or the result of awa.key_conflicts.
+-- Returns for each job moved, its skip_reason, or the result of awa.key_conflict.
 CREATE OR REPLACE FUNCTION awa.apply_edits(p_edits awa.job_edit[]) RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off

@@ -128,30 +128,16 @@ DECLARE
     outside constant bigint[] := awa.outside_lanes(p_ids, p_lanes);
     keyed record;
 BEGIN
-    WITH deferred AS (
-        DELETE FROM awa.deferred_jobs d
-         WHERE d.ctid = ANY (ARRAY(SELECT x.ctid FROM awa.deferred_jobs x
-                                    WHERE x.job_id = ANY (outside) ORDER BY x.job_id))
-        RETURNING d.job_id, d.queue, d.unique_key, d.concurrency_key, d.parent_step,
-                  'cancelled' AS state
-    ), ended AS (
-        DELETE FROM awa.finished_jobs f WHERE f.job_id = ANY (outside)
-        RETURNING f.job_id, f.queue, f.unique_key, f.concurrency_key, f.parent_step, f.state
-    )
     SELECT array_agg(j.job_id) AS ids, array_agg(j.queue) AS queues,
            array_agg(j.unique_key) AS uniqueness_list, array_agg(j.concurrency_key) AS keys,
-           array_agg(j.parent_step) AS steps, array_agg(j.state) AS states INTO keyed
-      FROM (SELECT * FROM deferred UNION ALL SELECT * FROM ended
-            UNION ALL
-            SELECT r.job_id, g.queue, r.unique_key, r.concurrency_key, r.parent_step, 'cancelled'
-              FROM (SELECT k.*, l.queue FROM awa.spans_of(p_lanes, p_seqs, p_slots) k
-                      JOIN awa.lanes l USING (lane_id) OFFSET 0) g
-             CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
-                                  WHERE e.slot = g.slot AND e.lane_id = g.lane_id
-                                    AND e.lane_seq BETWEEN g.first_seq AND g.last_seq
-                                    AND (g.wanted IS NULL OR e.lane_seq <@ g.wanted)
-                                  ORDER BY e.lane_seq OFFSET 0) r) j
+           array_agg(j.parent_step) AS steps,
+           array_agg(CASE j.source WHEN 'finished' THEN j.state ELSE 'cancelled' END) AS states
+      INTO keyed FROM awa.locked_jobs(outside, p_lanes, p_seqs, p_slots) j
      WHERE num_nonnulls(j.unique_key, j.concurrency_key, j.parent_step) > 0;
+    DELETE FROM awa.deferred_jobs d
+     WHERE d.ctid = ANY (ARRAY(SELECT x.ctid FROM awa.deferred_jobs x
+                                WHERE x.job_id = ANY (outside) ORDER BY x.job_id));
+    DELETE FROM awa.finished_jobs f WHERE f.job_id = ANY (outside);
     PERFORM awa.leave_lanes(p_lanes, p_seqs, p_slots, 'cancelled');
     IF keyed.ids IS NOT NULL THEN
         PERFORM awa.release_keys(keyed.ids, keyed.uniqueness_list, keyed.queues);

@@ -70,28 +70,6 @@ LANGUAGE sql VOLATILE AS $$
     SELECT * FROM awa.refused_keys(p_ids, p_recipes, p_queues, p_states);
 $$;
 
--- Returns the results of awa.rerun_jobs.
--- params: all jobs; the copied ones, their copies and the lanes of these; the slot; the jobs whose
---         copies can't have their keys, and the holders
-CREATE OR REPLACE FUNCTION awa.rerun_results(
-    p_ids bigint[], p_originals bigint[], p_copies bigint[], p_lanes int[], p_slot smallint,
-    p_refused bigint[], p_holders bigint[])
-RETURNS SETOF awa.change_result
-LANGUAGE sql STABLE BEGIN ATOMIC
-    SELECT r.*
-      FROM (SELECT unnest(p_originals), unnest(p_copies), unnest(p_lanes)) u(original, id, lane_id),
-           awa.moved(u.original, jsonb_build_object('copy_id', u.id), u.lane_id,
-                     CASE WHEN u.lane_id IS NOT NULL THEN u.id END,
-                     CASE WHEN u.lane_id IS NOT NULL THEN p_slot END, 0::smallint) r
-    UNION ALL
-    SELECT * FROM awa.key_conflicts(p_refused, p_holders)
-    UNION ALL
-    SELECT r.*
-      FROM (SELECT unnest(p_ids) EXCEPT SELECT unnest(p_originals || p_refused)) u(id),
-           awa.not_moved(u.id, 'not_found') r
-     WHERE cardinality(p_originals) IS DISTINCT FROM cardinality(p_ids);
-END;
-
 -- Enqueues a copy of each of these jobs that has completed or failed. The caller has locked the
 -- failed jobs. Completed jobs don't change, so they need no lock.
 -- moves: nothing -> available | scheduled
@@ -158,8 +136,19 @@ BEGIN
     PERFORM awa.admit(own_txid, array_remove(done.to_admit, NULL));
     PERFORM awa.announce_jobs(q) FROM unnest(done.queues) q;
     PERFORM awa.pause_point('rerun.before_end');
-    RETURN QUERY SELECT * FROM awa.rerun_results(p_ids, done.originals, done.ids, done.lanes,
-                                                 open_slot, done.refused, done.holders);
+    RETURN QUERY
+    SELECT r.*
+      FROM unnest(done.originals, done.ids, done.lanes) u(original, id, lane_id),
+           awa.moved(u.original, jsonb_build_object('copy_id', u.id), u.lane_id,
+                     CASE WHEN u.lane_id IS NOT NULL THEN u.id END,
+                     CASE WHEN u.lane_id IS NOT NULL THEN open_slot END, 0::smallint) r
+    UNION ALL
+    SELECT r.* FROM unnest(done.refused, done.holders) u(id, holder),
+                    awa.key_conflict(u.id, u.holder) r
+    UNION ALL
+    SELECT r.*
+      FROM (SELECT unnest(p_ids) EXCEPT SELECT unnest(done.originals || done.refused)) u(id),
+           awa.not_moved(u.id, 'not_found') r;
 END $$;
 
 -- Cancels the locked copies of a rerun that haven't had an attempt, and gives unique keys back to

@@ -11,7 +11,7 @@
 --         was_running, forgotten, or that of awa.undo_failures.
 -- Runs in a new statement after the caller has locked the rows, so it sees all committed changes.
 -- With p_also_ran, a job that still waits in the queue to which it was moved returns even if it has
--- run since. The option is also read from the undo's stored spec, so a leader needn't pass it.
+-- run since.
 CREATE OR REPLACE FUNCTION awa.undo_changes(
     p_operation uuid, p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[],
     p_also_ran boolean DEFAULT false)
@@ -20,10 +20,6 @@ LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 #variable_conflict use_column
 DECLARE
-    also_ran constant boolean := p_also_ran OR EXISTS (
-        SELECT FROM awa.batch_operations o
-         WHERE o.id = nullif(current_setting('awa.chunk_of', true), '')::uuid
-           AND o.spec @> '{"also_ran": true}');
     jobs record;  -- a group of jobs that one call can restore, or that share a reason to be skipped
     refused awa.change_result[];
     others record;
@@ -39,7 +35,7 @@ BEGIN
               FROM awa.without_jobs(p_ids, p_lanes, p_seqs, p_slots,
                                     ARRAY(SELECT job_id FROM untouched_jobs)) remaining,
                    awa.values_to_restore(p_operation, remaining.ids, remaining.lanes,
-                                         remaining.seqs, remaining.slots, also_ran) job
+                                         remaining.seqs, remaining.slots, p_also_ran) job
              WHERE remaining.ids <> '{}'
         )
         SELECT job.why AS skip_reason,

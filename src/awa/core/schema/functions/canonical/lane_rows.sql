@@ -10,6 +10,11 @@ CREATE OR REPLACE FUNCTION awa.dead_between(p_lane int, p_first bigint, p_last b
     RETURNS int8multirange
 LANGUAGE sql IMMUTABLE RETURN NULL::int8multirange;
 
+-- Returns the given positions, because none has a tombstone.
+CREATE OR REPLACE FUNCTION awa.behind_tombstones(p_lane int, p_seqs int8multirange)
+    RETURNS int8multirange
+LANGUAGE sql IMMUTABLE RETURN p_seqs;
+
 -- For each lane, the position up to which all jobs were claimed: unknown in this storage.
 CREATE OR REPLACE VIEW awa.lane_passed AS
 SELECT j.lane_id, j.queue, j.priority, j.enqueue_shard, 9223372036854775807 AS passed_below

@@ -151,14 +151,15 @@ BEGIN
     RETURN deleted_items - cardinality(neighbours);
 END $$;
 
--- Replaces pending items with their results, and counts these by state and reason. It fails unless
--- each result belongs to another pending item, so no job is counted twice.
+-- Replaces pending items with their results, and adds these to the totals by state and reason. It
+-- fails unless each result belongs to another pending item, so no job is counted twice.
 -- moves: items pending -> processed | skipped | errored
 -- index: batch_operation_blocks primary key
 -- bound: the blocks in the ranges of these jobs
 CREATE OR REPLACE FUNCTION awa.record_results(p_operation uuid, p_results awa.new_item[])
 RETURNS TABLE (state text, reason text, items bigint, last_id bigint)
-LANGUAGE plpgsql VOLATILE AS $$
+LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_generic_plan AS $$
+#variable_conflict use_column
 DECLARE
     ids constant bigint[] := ARRAY(SELECT (unnest(p_results)).job_id);
     pending constant bigint := awa.unlist_items(p_operation, ids);
@@ -167,7 +168,16 @@ BEGIN
         RAISE EXCEPTION 'operation % has % results for % pending items',
             p_operation, cardinality(ids), pending;
     END IF;
-    RETURN QUERY SELECT * FROM awa.store_items(p_operation, p_results);
+    RETURN QUERY
+    WITH stored AS MATERIALIZED (
+        SELECT * FROM awa.store_items(p_operation, p_results)
+    ), totals AS (
+        INSERT INTO awa.batch_operation_totals AS total (operation_id, outcome, reason, items)
+        SELECT p_operation, state, reason, items FROM stored
+        ON CONFLICT (operation_id, outcome, reason)
+        DO UPDATE SET items = total.items + excluded.items
+    )
+    SELECT * FROM stored;
 END $$;
 
 -- Gives the pending items of some jobs a block each, for awa.amend_item. A worker that ends one of
