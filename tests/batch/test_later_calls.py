@@ -166,6 +166,29 @@ async def test_set_of_calls_supersedes_only_the_selected_jobs(conn, runner, how)
     assert await left(conn) == [1 if how == "ignore" else 2, 2, 2]
 
 
+async def test_set_of_calls_supersedes_jobs_wherever_they_wait(conn, world):
+    places = [
+        {},
+        {"priority": 1},
+        {"run_at": await world.now(later_s=60)},
+        {"concurrency_key": "k"},
+        {"concurrency_key": "k"},
+    ]
+    old = []
+    for user, options in enumerate(places):
+        old.append(await call(conn, "ignore", 1, user=user, **options))
+        await world.rotate()
+    await submit(conn, "cancel", WORK, {})
+    new = await enqueue_many(conn, [draft("ignore", 2, user) for user in range(len(places))])
+    assert await left(conn) == [2] * len(places)
+    query = "SELECT id, errors -> -1 ->> 'error' AS error FROM awa.jobs WHERE state = 'cancelled'"
+    errors = {row["id"]: row["error"] for row in await rows(conn, query)}
+    for holder, later in zip(old, new, strict=True):
+        assert f"job {later.job_id}," in errors[holder.job_id]
+    assert await value(conn, "SELECT count(*) FROM awa.concurrency_admissions") == 0
+    await world.audit()
+
+
 async def test_rejected_set_cancels_nothing(conn):
     await enqueue_many(conn, [draft("ignore", 1, user=user) for user in (7, 8)])
     await confirmed(conn, "cancel", WORK, {})

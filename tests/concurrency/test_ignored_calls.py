@@ -2,6 +2,7 @@
 
 import pytest
 
+from awa.batch.submit.submit import submit
 from awa.core.engine.inserting.enqueue import enqueue_many, enqueue_one
 from tests.concurrency.stage import Actor, Stage
 from tests.fixtures.engine import new_job
@@ -90,6 +91,21 @@ async def test_call_takes_the_key_of_a_job_that_was_just_cancelled(stage: Stage)
     async with producer.stopped_at("supersede.before_search", calling) as called:
         await worker.cancel(jobs)
     assert await start(worker) == [called.result().job_id]
+
+
+async def test_sets_that_each_lock_one_superseded_job_do_not_deadlock(stage: Stage):
+    first, second, other = await stage.actors(3)
+    old = await call(other, 2)
+    await submit(other.conn, "cancel", {"kind": "k"}, {})
+    async with second.stopped_at("supersede.before_search", call(second, 2)) as later:
+        await other.conn.execute("BEGIN")
+        await other.lock(old[1:])
+        async with first.stopped_at("supersede.after_cancel", call(first, 2)) as earlier:
+            await other.conn.execute("ROLLBACK")
+            await stage.let_go("supersede.before_search")
+            await stage.until_stopped(second, later, None)
+    assert later.result() == earlier.result()
+    assert not set(old) & set(later.result())
 
 
 @SIZES

@@ -2,6 +2,8 @@
 
 from functools import partial
 
+from psycopg.errors import DeadlockDetected
+
 from tests.concurrency import test_ignored_calls as races
 from tests.concurrency.mutations.base import Mutation
 from tests.concurrency.stage import Rewrite
@@ -41,6 +43,12 @@ MUTATIONS = (
         "ELSE awa.hold_keys(ARRAY[job_id], ARRAY[job_key])",
         "ELSE true",
         file="enqueueing/enqueue_one",
+    ),
+    Mutation(
+        "sets lock the keys of the jobs that they supersede before they cancel any",
+        (Rewrite("batch/later_calls", "OFFSET 0 FOR UPDATE) held;", "OFFSET 0) held;"),),
+        races.test_sets_that_each_lock_one_superseded_job_do_not_deadlock,
+        database_error=DeadlockDetected,
     ),
     without(
         "an ignored call doesn't keep a job that is overdue and was passed over",

@@ -153,15 +153,15 @@ MUTATIONS = (
         (
             Rewrite(
                 "enqueueing/lock_holder",
-                "(awa.waiting_position(p_job)).lane_seq = lane_seq",
-                "true",
+                "just before the locks. places := awa.holder_positions(p_jobs);",
+                "",
             ),
         ),
         test_unique_changes.test_job_claimed_after_the_replacement_has_found_it_is_not_replaced,
     ),
     Mutation(
         "a replacement locks the job in its lane",
-        (Rewrite("enqueueing/lock_holder", "r.lane_seq FOR UPDATE SKIP LOCKED;", "r.lane_seq;"),),
+        (Rewrite("enqueueing/lock_holder", "r.lane_seq FOR UPDATE SKIP LOCKED)", "r.lane_seq)"),),
         test_unique_changes.test_replaced_job_is_claimed_with_its_new_arguments,
     ),
     Mutation(

@@ -79,92 +79,131 @@ BEGIN
 END $$;
 
 -- Frees the keys of the jobs that operations are about to stop, and returns whether it freed any.
--- moves: the moves of awa.supersede_holder
--- index: the indexes of awa.about_to_stop and awa.supersede_holder
+-- moves: available | scheduled | retryable | waiting_external -> cancelled
+-- index: the indexes of awa.about_to_stop, awa.lock_superseded and awa.cancel_holders
 -- bound: the given jobs
 -- params: the holders, their keys, and the ids of the new jobs that will take these keys
+-- If a job can't be cancelled here, it only loses its key, and is left to the operations.
 CREATE OR REPLACE FUNCTION awa.supersede_holders(p_holders bigint[], p_keys bytea[],
                                                  p_jobs bigint[]) RETURNS boolean
 LANGUAGE plpgsql VOLATILE STRICT AS $$
 DECLARE
-    locks_until constant timestamptz := clock_timestamp() + interval '0.25 s';
-    stop record;
-    has_freed boolean := false;
+    stopped record;
+    calls record;
 BEGIN
     PERFORM awa.pause_point('supersede.before_search');
-    FOR stop IN
-        SELECT call.holder, call.key, call.job, array_agg(stopped.operation_id) AS operations
-          FROM unnest(p_holders, p_keys, p_jobs) call(holder, key, job)
-          -- A full join is never a nested loop.
-          FULL JOIN awa.about_to_stop(p_holders) stopped ON stopped.job_id = call.holder
-         GROUP BY 1, 2, 3 HAVING count(stopped.job_id) > 0 ORDER BY call.key
-    LOOP
-        CONTINUE WHEN NOT awa.supersede_holder(stop.holder, stop.key, stop.job, stop.operations,
-                                               locks_until);
-        has_freed := true;
-        -- Without confirmed jobs, an operation would also select the new job when it begins.
-        INSERT INTO awa.announced_skips (operation_id, job_id, reason)
-        SELECT operation.id, stop.job, 'later_call' FROM awa.stopping_operations operation
-         WHERE operation.id = ANY (stop.operations) AND operation.op_kind IN ('cancel', 'erase')
-           AND operation.confirmed IS NULL AND operation.started_at IS NULL
-            ON CONFLICT DO NOTHING;
-    END LOOP;
-    RETURN has_freed;
+    SELECT array_agg(stop.job_id) AS holders, array_agg(stop.operation_id) AS operations
+      INTO stopped FROM awa.about_to_stop(p_holders) stop;
+    IF stopped.holders IS NULL THEN RETURN false; END IF;
+    SELECT array_agg(call.holder) AS holders, array_agg(call.key) AS keys,
+           array_agg(call.job_id) AS jobs, array_agg(call.cancels) AS cancels,
+           array_agg(call.lane_id) AS lanes, array_agg(call.lane_seq) AS seqs,
+           array_agg(call.slot) AS slots
+      INTO calls
+      FROM awa.lock_superseded(p_holders, p_keys, p_jobs, stopped.holders, stopped.operations) call;
+    IF calls.holders IS NULL THEN RETURN false; END IF;
+    PERFORM awa.cancel_holders(
+                array_agg(call.holder),
+                array_agg(format('superseded by job %s, a later call', call.job)),
+                array_agg(call.lane), array_agg(call.seq), array_agg(call.slot))
+       FROM unnest(calls.holders, calls.jobs, calls.cancels, calls.lanes, calls.seqs, calls.slots)
+            call(holder, job, cancels, lane, seq, slot)
+      WHERE call.cancels HAVING count(*) > 0;
+    PERFORM awa.pause_point('supersede.after_cancel');
+    DELETE FROM awa.unique_keys held
+     WHERE held.key = ANY (calls.keys) AND (held.job_id IN (SELECT unnest(calls.holders))) IS TRUE;
+    -- Without confirmed jobs, an operation would also select the new job when it begins.
+    INSERT INTO awa.announced_skips (operation_id, job_id, reason)
+    SELECT operation.id, pair.job, 'later_call'
+      FROM (SELECT call.job, stop.operation_id
+              FROM unnest(calls.holders, calls.jobs) call(holder, job)
+              FULL JOIN unnest(stopped.holders, stopped.operations) stop(holder, operation_id)
+                   USING (holder) OFFSET 0) pair
+     CROSS JOIN LATERAL (SELECT * FROM awa.stopping_operations stopping
+                          WHERE stopping.id = pair.operation_id OFFSET 0) operation
+     WHERE pair.job IS NOT NULL AND operation.op_kind IN ('cancel', 'erase')
+       AND operation.confirmed IS NULL AND operation.started_at IS NULL
+        ON CONFLICT DO NOTHING;
+    RETURN true;
 END $$;
 
--- Cancels a job that some operations are about to stop, and returns whether that has freed its key.
--- moves: available | scheduled | retryable | waiting_external -> cancelled
--- index: the indexes of awa.lock_holder and awa.cancel_one; primary keys
--- bound: one job; tries again while it is locked, until p_locks_until
--- params: the holder and its key; the id of the new job; the operations
--- If the job can't be cancelled here, it only loses its key, and is left to the operations.
-CREATE OR REPLACE FUNCTION awa.supersede_holder(
-    p_holder bigint, p_key bytea, p_job bigint, p_operations uuid[], p_locks_until timestamptz)
-RETURNS boolean
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
+-- Returns the calls that supersede their holders, and locks their keys. `cancels` is true if the
+-- holder is locked at the returned position, and may be cancelled.
+-- index: the indexes of awa.await_holders and awa.holder_rows; primary keys
+-- bound: the given jobs
+-- params: as awa.supersede_holders; the columns of awa.about_to_stop
+-- Two sets can each lock some of the same holders. They lock all keys in one order, so that they
+-- can't deadlock. A custom plan knows the sizes of the arrays, and joins large ones by hash.
+CREATE OR REPLACE FUNCTION awa.lock_superseded(
+    p_holders bigint[], p_keys bytea[], p_jobs bigint[], p_stopped bigint[], p_operations uuid[])
+RETURNS TABLE (holder bigint, key bytea, job_id bigint, cancels boolean, lane_id int,
+               lane_seq bigint, slot smallint)
+LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_custom_plan SET enable_seqscan = off AS $$
+#variable_conflict use_column
 DECLARE
-    stop record;
-    place record;
-    why_not text;
-    job awa.deferred_jobs;
+    locks constant record := awa.await_holders(ARRAY(SELECT DISTINCT unnest(p_stopped)));
 BEGIN
-    SELECT bool_or(is_decided) AS is_decided,
-           bool_or(is_decided AND (op_kind = 'erase' OR spec @> '{"running": true}'))
-               AS ends_attempt,
-           -- An erasure by these fields might no longer find a job that has been cancelled.
-           bool_or(op_kind = 'erase' AND filter ?| '{state,states,ties,ties_none,exclude,awaits,'
-                   'error_contains,error_fingerprint,failed_at_gte,failed_at_lt}') AS needs_job
-      INTO stop FROM awa.stopping_operations WHERE id = ANY (p_operations);
-    IF stop.is_decided IS NULL THEN RETURN false; END IF;  -- they have ended meanwhile
+    RETURN QUERY
+    WITH stops AS (  -- without the operations that have ended meanwhile
+        SELECT stop.holder, bool_or(is_decided) AS is_decided,
+               bool_or(is_decided AND (op_kind = 'erase' OR spec @> '{"running": true}'))
+                   AS ends_attempt,
+               -- An erasure by these fields might no longer find a job that has been cancelled.
+               bool_or(op_kind = 'erase' AND filter ?| '{state,states,ties,ties_none,exclude,'
+                       'awaits,error_contains,error_fingerprint,failed_at_gte,failed_at_lt}')
+                   AS needs_job
+          FROM unnest(p_stopped, p_operations) stop(holder, operation_id)
+         CROSS JOIN LATERAL (SELECT * FROM awa.stopping_operations stopping
+                              WHERE stopping.id = stop.operation_id OFFSET 0) operation
+         GROUP BY stop.holder
+    ), calls AS MATERIALIZED (
+        SELECT call.*, place.holder IS NOT NULL AND NOT stop.needs_job AS cancels, place.lane,
+               place.seq, place.slot
+          FROM unnest(p_holders, p_keys, p_jobs) call(holder, key, job)
+          JOIN stops stop ON stop.holder = call.holder
+          LEFT JOIN unnest(locks.ids, locks.lanes, locks.seqs, locks.slots)
+               place(holder, lane, seq, slot) ON place.holder = call.holder
+          LEFT JOIN awa.holder_rows(locks.ids, locks.lanes, locks.seqs, locks.slots) job
+            ON job.job_id = call.holder
+          LEFT JOIN unnest(locks.others, locks.reasons) other(holder, reason)
+            ON other.holder = call.holder
+         WHERE CASE WHEN place.holder IS NULL
+                    THEN other.reason = 'locked' OR other.reason = 'claimed' AND stop.ends_attempt
+                    -- The operations spare a compensation, and a key may be meant to outlast a
+                    -- cancellation.
+                    WHEN job.metadata ? '_awa_compensates'
+                         OR awa.holds_key_in(job.unique_key, 'cancelled') THEN false
+                    WHEN stop.is_decided THEN true
+                    -- Work that has begun isn't given up for an operation that may never stop it.
+                    ELSE (job.state = 'waiting_external' OR awa.continues_work(job.metadata)
+                          OR job.parent_step IS NOT NULL
+                          OR awa.with_journal(ARRAY[job.job_id]) <> '{}') IS NOT TRUE END
+         ORDER BY call.key
+    )
+    SELECT call.* FROM calls call
+     CROSS JOIN LATERAL (SELECT FROM awa.unique_keys held
+                          WHERE held.key = call.key AND held.job_id = call.holder
+                          OFFSET 0 FOR UPDATE) held;
+END $$;
+
+-- As awa.lock_holders, but tries again for 0.25 s while another transaction has locked a job.
+-- Returns the locked jobs with their positions, and the others with their reasons.
+-- index: the indexes of awa.lock_holders and awa.explain_holders
+CREATE OR REPLACE FUNCTION awa.await_holders(
+    p_jobs bigint[], OUT ids bigint[], OUT lanes int[], OUT seqs bigint[], OUT slots smallint[],
+    OUT others bigint[], OUT reasons text[])
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    locks_until constant timestamptz := clock_timestamp() + interval '0.25 s';
+BEGIN
+    others := p_jobs;
     LOOP
-        SELECT * INTO place FROM awa.lock_holder(p_holder);
-        why_not := CASE WHEN NOT FOUND THEN awa.explain_holder(p_holder) END;
-        EXIT WHEN why_not IS DISTINCT FROM 'locked' OR clock_timestamp() > p_locks_until;
+        SELECT ids || array_agg(holder.job_id), lanes || array_agg(holder.lane_id),
+               seqs || array_agg(holder.lane_seq), slots || array_agg(holder.slot)
+          INTO ids, lanes, seqs, slots FROM awa.lock_holders(others) holder;
+        SELECT why.ids, why.reasons INTO others, reasons
+          FROM awa.explain_holders(ARRAY(SELECT unnest(others) EXCEPT SELECT unnest(ids))) why;
+        EXIT WHEN ('locked' = ANY (reasons)) IS NOT TRUE OR clock_timestamp() > locks_until;
         PERFORM pg_sleep(0.01);
     END LOOP;
-    IF NOT (why_not IS NULL OR why_not = 'locked' OR why_not = 'claimed' AND stop.ends_attempt)
-       OR NOT awa.hold_keys(ARRAY[p_holder], ARRAY[p_key]) THEN
-        RETURN false;
-    END IF;
-    IF why_not IS NULL THEN
-        IF place.lane_id IS NULL THEN
-            SELECT * INTO job FROM awa.deferred_jobs deferred WHERE deferred.job_id = p_holder;
-        ELSE
-            job := awa.job_at(place.lane_id, place.lane_seq, place.slot);
-        END IF;
-        -- The operations spare a compensation, and a key may be meant to outlast a cancellation.
-        IF job.metadata ? '_awa_compensates' OR awa.holds_key_in(job.unique_key, 'cancelled')
-           -- Work that has begun isn't given up for an operation that may never stop it.
-           OR NOT stop.is_decided AND (
-               job.state = 'waiting_external' OR awa.continues_work(job.metadata)
-               OR job.parent_step IS NOT NULL OR awa.with_journal(ARRAY[p_holder]) <> '{}') THEN
-            RETURN false;
-        ELSIF NOT stop.needs_job THEN
-            PERFORM awa.cancel_one(p_holder, format('superseded by job %s, a later call', p_job),
-                                   place.lane_id, place.lane_seq, place.slot);
-            RETURN true;
-        END IF;
-    END IF;
-    DELETE FROM awa.unique_keys held WHERE held.key = p_key AND held.job_id = p_holder;
-    RETURN FOUND;
 END $$;

@@ -90,7 +90,7 @@ BEGIN
           FROM awa.deferred_jobs d WHERE d.job_id = p_holder;
     ELSE
         SELECT r.created_at, r.attempt, r.kind, r.concurrency_key, r.queue INTO job
-          FROM awa.job_at(holder.lane_id, holder.lane_seq, holder.slot) r;
+          FROM awa.jobs_at(ARRAY[holder.lane_id], ARRAY[holder.lane_seq], holder.slot) r;
     END IF;
     due_by := job.created_at + awa.debounce_time(o, 'max_seconds');
     IF job.kind <> o.kind OR job.concurrency_key <> o.concurrency_key THEN

@@ -2,90 +2,143 @@
 -- They run in the application's transaction, so they lock only that job's partition: see
 -- docs/internals/storage.md#partition-locks.
 
--- As awa.lock_waiting_by_id, for one job. Returns no row if it is locked or doesn't wait.
--- index: deferred_jobs primary key; the indexes of awa.waiting_position
--- bound: one job
-CREATE OR REPLACE FUNCTION awa.lock_holder(p_job bigint)
-RETURNS TABLE (lane_id int, lane_seq bigint, slot smallint)
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
+-- As awa.lock_waiting_by_id. Leaves out the jobs that are locked or don't wait.
+-- index: deferred_jobs primary key; the indexes of awa.holder_positions
+-- bound: the given jobs
+CREATE OR REPLACE FUNCTION awa.lock_holders(p_jobs bigint[])
+RETURNS TABLE (job_id bigint, lane_id int, lane_seq bigint, slot smallint)
+LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
+DECLARE
+    deferred int;
+    places record;
+    locked bigint[];  -- positions
 BEGIN
     PERFORM awa.require_read_committed();
-    PERFORM FROM awa.deferred_jobs d WHERE d.job_id = p_job FOR UPDATE SKIP LOCKED;
-    IF FOUND THEN
-        RETURN NEXT;
-        RETURN;
-    END IF;
-    SELECT * INTO lane_id, lane_seq, slot FROM awa.waiting_position(p_job);
-    IF lane_id IS NULL THEN RETURN; END IF;
+    RETURN QUERY SELECT d.job_id, NULL::int, NULL::bigint, NULL::smallint FROM awa.deferred_jobs d
+                  WHERE d.job_id = ANY (p_jobs) FOR UPDATE SKIP LOCKED;
+    GET DIAGNOSTICS deferred = ROW_COUNT;
+    IF deferred = cardinality(p_jobs) THEN RETURN; END IF;
+    places := awa.holder_positions(p_jobs);
+    IF (places.seqs <> '{}') IS NOT TRUE THEN RETURN; END IF;
     PERFORM awa.pause_point('holder.before_lock');
-    IF NOT awa.lock_position(lane_id, lane_seq, slot) THEN RETURN; END IF;
-    -- A new statement, because a claim or a move may have committed just before the lock.
-    IF (awa.waiting_position(p_job)).lane_seq = lane_seq THEN RETURN NEXT; END IF;
+    locked := ARRAY(SELECT unnest(awa.lock_positions(array_agg(u.lane), array_agg(u.seq), u.slot))
+                      FROM unnest(places.lanes, places.seqs, places.slots) u(lane, seq, slot)
+                     GROUP BY u.slot);
+    IF locked = '{}' THEN RETURN; END IF;
+    -- Again, because a claim or a move may have committed just before the locks.
+    places := awa.holder_positions(p_jobs);
+    RETURN QUERY
+    SELECT * FROM unnest(places.ids, places.lanes, places.seqs, places.slots) u(id, lane, seq, slot)
+     WHERE (u.seq IN (SELECT unnest(locked))) IS TRUE;
 END $$;
 
--- Returns where a job waits in a lane, or nulls. Keeps no lock.
+-- As awa.lock_holders, for one job.
+CREATE OR REPLACE FUNCTION awa.lock_holder(p_job bigint)
+RETURNS TABLE (lane_id int, lane_seq bigint, slot smallint)
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    RETURN QUERY SELECT h.lane_id, h.lane_seq, h.slot FROM awa.lock_holders(ARRAY[p_job]) h;
+END $$;
+
+-- Returns the jobs that wait in a lane, and their positions. Keeps no lock.
 -- index: ready_entries (job_id); the indexes of awa.still_waiting
--- bound: the rows of one job, of which only the newest can be live
-CREATE OR REPLACE FUNCTION awa.waiting_position(
-    p_job bigint, OUT lane_id int, OUT lane_seq bigint, OUT slot smallint)
+-- bound: the rows of the given jobs; only the newest row of a job can be live
+CREATE OR REPLACE FUNCTION awa.holder_positions(
+    p_jobs bigint[], OUT ids bigint[], OUT lanes int[], OUT seqs bigint[], OUT slots smallint[])
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_bitmapscan = off SET enable_mergejoin = off
 AS $$
 BEGIN
     PERFORM awa.begin_ring_read();
-    SELECT w.lanes[1], w.seqs[1], w.slots[1] INTO lane_id, lane_seq, slot
-      FROM (SELECT * FROM awa.ready_entries e WHERE e.job_id = p_job
-             ORDER BY e.lane_seq DESC LIMIT 1) r,
-           awa.still_waiting(ARRAY[r.job_id], ARRAY[r.lane_id], ARRAY[r.lane_seq], ARRAY[r.slot],
-                             ARRAY[r.txid]) w;
+    SELECT waiting.* INTO ids, lanes, seqs, slots
+      FROM (SELECT array_agg(r.job_id), array_agg(r.lane_id), array_agg(r.lane_seq),
+                   array_agg(r.slot), array_agg(r.txid)
+              FROM unnest(p_jobs) given(id)
+             CROSS JOIN LATERAL (SELECT * FROM awa.ready_entries e WHERE e.job_id = given.id
+                                  ORDER BY e.lane_seq DESC LIMIT 1) r
+           ) newest(job_ids, lane_ids, lane_seqs, ring_slots, txids),
+           awa.still_waiting(newest.job_ids, newest.lane_ids, newest.lane_seqs, newest.ring_slots,
+                             newest.txids) waiting;
     RAISE EXCEPTION 'release the locks' USING ERRCODE = 'AW003';
 EXCEPTION WHEN SQLSTATE 'AW003' THEN
     RETURN;
 END $$;
 
--- Locks the row at a position without waiting, and returns whether it did.
+-- Locks the rows at these positions of one slot, without waiting. Returns the positions that it has
+-- locked.
 -- index: ready_entries (lane_id, lane_seq), which the range condition and ORDER BY force
 -- A generic plan would lock the partitions of all slots.
-CREATE OR REPLACE FUNCTION awa.lock_position(p_lane int, p_seq bigint, p_slot smallint)
-    RETURNS boolean
+CREATE OR REPLACE FUNCTION awa.lock_positions(p_lanes int[], p_seqs bigint[], p_slot smallint)
+    RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_custom_plan AS $$
 BEGIN
-    PERFORM FROM awa.lane_candidates r
-      WHERE r.slot = p_slot AND r.lane_id = p_lane AND r.lane_seq BETWEEN p_seq AND p_seq
-      ORDER BY r.lane_seq FOR UPDATE SKIP LOCKED;
-    RETURN FOUND;
+    RETURN ARRAY(SELECT locked.lane_seq FROM unnest(p_lanes, p_seqs) u(lane, seq)
+                  CROSS JOIN LATERAL (
+                        SELECT r.lane_seq FROM awa.lane_candidates r
+                         WHERE r.slot = p_slot AND r.lane_id = u.lane
+                           AND r.lane_seq BETWEEN u.seq AND u.seq
+                         ORDER BY r.lane_seq FOR UPDATE SKIP LOCKED) locked);
 END $$;
 
--- Returns the locked job at a position, in the form of a deferred job.
--- index: as awa.lock_position
-CREATE OR REPLACE FUNCTION awa.job_at(p_lane int, p_seq bigint, p_slot smallint)
-    RETURNS awa.deferred_jobs
+-- Returns the locked jobs at these positions of one slot, in the form of deferred jobs.
+-- index: as awa.lock_positions
+CREATE OR REPLACE FUNCTION awa.jobs_at(p_lanes int[], p_seqs bigint[], p_slot smallint)
+    RETURNS SETOF awa.deferred_jobs
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_custom_plan SET enable_seqscan = off AS $$
 DECLARE
     job awa.deferred_jobs;
 BEGIN
-    SELECT r.job_id, r.created_at, r.run_at, l.priority, r.attempt, r.max_attempts, r.route_shard,
-           'available', l.queue, r.kind, r.args, r.tags, r.metadata, r.errors, r.kept_columns
-      INTO job.job_id, job.created_at, job.run_at, job.priority, job.attempt, job.max_attempts,
-           job.route_shard, job.state, job.queue, job.kind, job.args, job.tags, job.metadata,
-           job.errors, job.kept_columns
-      FROM awa.ready_entries r JOIN awa.lanes l ON l.lane_id = p_lane
-     WHERE r.slot = p_slot AND r.lane_id = p_lane AND r.lane_seq BETWEEN p_seq AND p_seq
-     ORDER BY r.lane_seq;
-    RETURN job;
+    FOR job.job_id, job.created_at, job.run_at, job.priority, job.attempt, job.max_attempts,
+        job.route_shard, job.state, job.queue, job.kind, job.args, job.tags, job.metadata,
+        job.errors, job.kept_columns IN
+        SELECT r.job_id, r.created_at, r.run_at, l.priority, r.attempt, r.max_attempts,
+               r.route_shard, 'available', l.queue, r.kind, r.args, r.tags, r.metadata, r.errors,
+               r.kept_columns
+          FROM unnest(p_lanes, p_seqs) u(lane, seq) JOIN awa.lanes l ON l.lane_id = u.lane
+         CROSS JOIN LATERAL (SELECT * FROM awa.ready_entries e
+                              WHERE e.slot = p_slot AND e.lane_id = u.lane
+                                AND e.lane_seq BETWEEN u.seq AND u.seq
+                              ORDER BY e.lane_seq OFFSET 0) r
+    LOOP
+        RETURN NEXT job;
+    END LOOP;
 END $$;
 
--- As awa.explain_not_waiting, for one job. Keeps no lock.
-CREATE OR REPLACE FUNCTION awa.explain_holder(p_job bigint, OUT reason text)
+-- Returns the rows of jobs that awa.lock_holders has locked, in the form of deferred jobs.
+-- index: deferred_jobs primary key; the indexes of awa.jobs_at
+-- params: the columns of awa.lock_holders
+CREATE OR REPLACE FUNCTION awa.holder_rows(
+    p_jobs bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[])
+RETURNS SETOF awa.deferred_jobs
+LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
+BEGIN
+    RETURN QUERY
+    SELECT d.* FROM awa.deferred_jobs d WHERE d.job_id = ANY (p_jobs)
+    UNION ALL
+    SELECT job.*
+      FROM (SELECT u.slot, array_agg(u.lane) AS lanes, array_agg(u.seq) AS seqs
+              FROM unnest(p_lanes, p_seqs, p_slots) u(lane, seq, slot)
+             WHERE u.lane IS NOT NULL GROUP BY u.slot) place,
+           awa.jobs_at(place.lanes, place.seqs, place.slot) job;
+END $$;
+
+-- As awa.explain_not_waiting, but returns arrays. Keeps no lock.
+CREATE OR REPLACE FUNCTION awa.explain_holders(p_jobs bigint[], OUT ids bigint[],
+                                               OUT reasons text[])
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     PERFORM awa.begin_ring_read();
-    SELECT e.reason INTO reason FROM awa.explain_not_waiting(ARRAY[p_job]) e;
+    SELECT array_agg(e.job_id), array_agg(e.reason) INTO ids, reasons
+      FROM awa.explain_not_waiting(p_jobs) e;
     RAISE EXCEPTION 'release the locks' USING ERRCODE = 'AW003';
 EXCEPTION WHEN SQLSTATE 'AW003' THEN
     RETURN;
 END $$;
+
+-- As awa.explain_holders, for one job.
+CREATE OR REPLACE FUNCTION awa.explain_holder(p_job bigint, OUT reason text)
+LANGUAGE sql VOLATILE RETURN (awa.explain_holders(ARRAY[p_job])).reasons[1];
 
 -- Keeps the jobs that stand for ignored calls from starting until this transaction ends, so that
 -- they see its changes. Returns false if one has lost its key, which the caller must then take.
@@ -191,7 +244,7 @@ END $$;
 
 -- Takes a shared lock on the rows at these positions of one slot, without waiting. Returns the
 -- positions that it has locked.
--- index: as awa.lock_position
+-- index: as awa.lock_positions
 CREATE OR REPLACE FUNCTION awa.share_positions(p_lanes int[], p_seqs bigint[], p_slot smallint)
     RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_custom_plan AS $$

@@ -27,7 +27,8 @@ BEGIN
         SELECT * INTO old FROM awa.deferred_jobs d WHERE d.job_id = p_holder
            AND d.state IN ('scheduled', 'retryable', 'available');
     ELSE
-        old := awa.job_at(place.lane_id, place.lane_seq, place.slot);
+        SELECT * INTO old
+          FROM awa.jobs_at(ARRAY[place.lane_id], ARRAY[place.lane_seq], place.slot);
     END IF;
     -- A journal, or the result of a callback, belongs to the old arguments.
     IF old.job_id IS NULL OR awa.continues_work(old.metadata)
