@@ -124,3 +124,16 @@ async def test_single_job_with_keys_completes_without_the_general_function(
     assert "finish_with_outcomes" not in called
     held = "SELECT job_id FROM awa.unique_keys UNION SELECT job_id FROM awa.concurrency_admissions"
     assert await (await world.conn.execute(held)).fetchall() == []
+
+
+async def test_set_of_completions_probes_each_concurrency_key_once(world: World) -> None:
+    await world.conn.execute(
+        "SELECT awa.enqueue('a', concurrency_key => n::text) FROM generate_series(1, 100) n"
+    )
+    attempts = await world.claim(20)
+    probes = "SELECT pg_stat_get_xact_numscans('awa.deferred_jobs_parked'::regclass)"
+    async with world.conn.transaction():
+        (before,) = await world.fetch(probes)
+        await world.finish(attempts)
+        (after,) = await world.fetch(probes)
+    assert after - before < 2 * len(attempts)

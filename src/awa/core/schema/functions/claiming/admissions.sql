@@ -274,10 +274,12 @@ DECLARE
     admitted bigint[] := '{}';
     again text[] := '{}';  -- a parked job may be able to use a different permit
 BEGIN
-    DELETE FROM awa.concurrency_admissions a
-     USING (SELECT unnest(p_ids) AS id, unnest(p_keys) AS key) job
-     WHERE a.key = job.key AND a.job_id = job.id
-       AND NOT EXISTS (SELECT FROM awa.first_parked(job.key) OFFSET 0);
+    DELETE FROM awa.concurrency_admissions freed WHERE freed.ctid = ANY (ARRAY(
+        SELECT permit.ctid FROM (SELECT unnest(p_ids) AS id, unnest(p_keys) AS key) job
+         CROSS JOIN LATERAL (SELECT a.ctid FROM awa.concurrency_admissions a
+                              WHERE a.key = job.key AND a.job_id = job.id
+                                AND NOT EXISTS (SELECT FROM awa.first_parked(job.key) OFFSET 0)
+                             OFFSET 0) permit));
     IF NOT FOUND OR cardinality(p_ids) > 1 THEN
         FOR leaving IN
             SELECT a.key, array_agg(a.place ORDER BY a.place) AS places

@@ -86,6 +86,7 @@ DECLARE
     lanes int[];    -- the lanes over which the jobs are spread
     shard int;      -- the ordering key's shard (null: no ordering key)
     route bytea;    -- the ordering key, as the jobs store it
+    key_limit smallint;
     unused text;
 BEGIN
     -- If there is one shard, this query finds its lane, which saves a call.
@@ -110,6 +111,7 @@ BEGIN
         lanes := awa.lanes_to_enter(o.queue, o.priority, shard_count, coalesce(
             shard, CASE WHEN cardinality(p_ids) = 1 THEN awa.shard_for(shard_count, NULL) END));
     END IF;
+    IF p_key IS NOT NULL THEN key_limit := o.concurrency_limit; END IF;
     INSERT INTO awa.ready_entries
            (lane_seq, job_id, txid, ready_at, created_at, run_at, lane_id, slot, max_attempts,
             route_shard, kind, args, tags, metadata, unique_key, route_key, concurrency_key,
@@ -117,8 +119,7 @@ BEGIN
     SELECT job.id, job.id, p_txid, p_started, p_started, o.run_at,
            lanes[1 + (hashint8(job.id) & 2147483647) % cardinality(lanes)],
            (SELECT g.current_slot FROM awa.ring g), o.max_attempts, shard, o.kind, job.args,
-           o.tags, o.metadata, p_recipe, route, p_key,
-           CASE WHEN p_key IS NOT NULL THEN o.concurrency_limit END
+           o.tags, o.metadata, p_recipe, route, p_key, key_limit
       FROM (SELECT unnest(p_ids) AS id, unnest(p_args) AS args) job;
     unused := awa.announce_jobs(o.queue);
 END $$;
