@@ -4,7 +4,9 @@ import pytest
 from psycopg.types.json import Jsonb
 
 from awa.apps.worker.claiming.queue_turns import QueueTurns
+from awa.core.engine.inserting.enqueue import enqueue_many
 from awa.core.engine.working.claim import Claimed, ClaimThrottle
+from tests.fixtures.engine import new_job
 from tests.rules.kit import create, take, take_ids, tenant
 
 pytestmark = pytest.mark.storage
@@ -20,9 +22,9 @@ each_rate = pytest.mark.parametrize("spec", [RATE, QUOTA], ids=["rate", "quota"]
 async def use_up(world, spec, tenants=1):
     """Start one job of each tenant, and leave another one held. Returns the rule."""
     rule = await create(world, "limit", spec | PER, kind="k")
-    for name in range(tenants):
-        await world.enqueue(2, args_json=TOKENS, **tenant(name))
-    assert len(await take(world, 1000)) == tenants
+    jobs = [new_job(args_json=TOKENS, **tenant(name)) for name in range(tenants)]
+    await enqueue_many(world.conn, jobs * 2)
+    assert len(await take(world, 5000)) == tenants
     await wait_s(world)  # makes the last reservations
     return rule
 
@@ -41,7 +43,7 @@ async def test_many_waiting_values_are_checked_rarely(world, spec):
 
 async def test_values_beyond_the_sample_are_checked_soon(world):
     await use_up(world, RATE, 260)
-    assert await wait_s(world) == POLL_S
+    assert await wait_s(world) == 0.25
 
 
 @each_rate

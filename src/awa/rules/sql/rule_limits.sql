@@ -284,6 +284,7 @@ CREATE OR REPLACE FUNCTION awa.let_through(p_queue text, p_limit int, p_kinds te
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     values_max constant int := 250;
+    sample_interval constant interval := '0.25 seconds';
     again_s float8;
     rule record;
     keys bigint[];
@@ -298,8 +299,10 @@ BEGIN
         keys := CASE WHEN rule.spec ? 'per' THEN awa.held_keys(rule.id, values_max)
                      ELSE '{NULL}' END;
         waiting := awa.awaiting_quota(rule.id, rule.spec, keys, p_queue, p_kinds);
-        -- Values beyond the sample may have room.
-        opens_at := CASE WHEN cardinality(keys) < values_max THEN waiting.opens_at ELSE now() END;
+        opens_at := waiting.opens_at;
+        IF cardinality(keys) = values_max THEN  -- values beyond the sample may have room
+            opens_at := least(opens_at, statement_timestamp() + sample_interval);
+        END IF;
         ids := '{}';
         FOR value IN SELECT * FROM awa.rooms_in_limit(rule.id, rule.spec, ARRAY(
                          SELECT key FROM unnest(keys) key
