@@ -127,6 +127,8 @@ async def test_single_job_with_keys_completes_without_the_general_function(
 
 
 async def test_set_of_completions_probes_each_concurrency_key_once(world: World) -> None:
+    await world.conn.execute("SELECT awa.enqueue('a', queue => 'other', concurrency_key => 'k')")
+    await world.conn.execute("ANALYZE awa.concurrency_admissions")  # the planner expects one row
     await world.conn.execute(
         "SELECT awa.enqueue('a', concurrency_key => n::text) FROM generate_series(1, 100) n"
     )
