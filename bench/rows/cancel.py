@@ -4,14 +4,14 @@ import time
 
 import awa
 from bench.figures import in_turns
-from bench.lines import Figure, Line
+from bench.lines import Figure, Line, at_most
 from bench.peers import AWA, OBAN, BenchError, run, running
 from bench.rows.engine import enqueue
 from bench.testbed import Testbed
 
 TIMEOUT_S = 600
 
-LINES = (Line("cancel", "cancel", "cancel 100,000 jobs", of="Oban"),)
+LINES = (Line("cancel", "cancel", "cancel 100,000 jobs", (at_most(1.25, of="Oban"),)),)
 
 
 def measure(testbed: Testbed) -> dict[str, Figure]:

@@ -15,13 +15,15 @@ VARIANTS = {
     "keyed": "job with a concurrency key",
     "retried": "job that is retried once",
 }
-BUDGET = at_most(1.3, of="Procrastinate")
+# The most CPU time, as a multiple of Procrastinate's.
+BUDGETS = {"unique": 1.1, "keyed": 1.1, "retried": 1.3}
 
 
 def _comparisons() -> Comparisons:
     comparisons = {}
     for variant, job in VARIANTS.items():
-        line = Line(f"options-{variant}", "options", f"database CPU per {job}", (BUDGET,))
+        budget = at_most(BUDGETS[variant], of="Procrastinate")
+        line = Line(f"options-{variant}", "options", f"database CPU per {job}", (budget,))
         own, other = Case(AWA, 1, variant=variant), Case(PROCRASTINATE, 1, variant=variant)
         comparisons[line] = "cpu", own, other
     return comparisons

@@ -39,6 +39,8 @@ BARE_TABLE = System("bare table", TRAFFIC_RUNNER)
 PEERS = {"Procrastinate": PROCRASTINATE, "PgQueuer": PGQUEUER}
 # For each number of workers, the most CPU time as a multiple of Procrastinate's.
 BUDGETS = {1: 0.9, 16: 0.5}
+# For a field and a number of workers, the longest pickup as a multiple of PgQueuer's.
+PICKUP_BUDGETS = {("p50", 1): 1, ("p99", 4): 1, ("p50", 2): 1.2, ("p99", 2): 1.2}
 SLOTS = 10
 DATABASE = "bench"
 FIELDS = {
@@ -89,9 +91,13 @@ def _against_peers(row: str, case: Case, peers: dict[str, System]) -> Comparison
 
 
 def _limits(field: str, case: Case, peer: str) -> tuple[Limit, ...]:
-    if (field, peer) == ("cpu", "Procrastinate") and not case.has_history:
+    if case.has_history:
+        return ()
+    if (field, peer) == ("cpu", "Procrastinate"):
         return (at_most(BUDGETS[case.workers], of=peer),)
-    return (at_most(1, of=peer),) if (field, case, peer) == ("p50", EMPTY, "PgQueuer") else ()
+    if peer == "PgQueuer" and (budget := PICKUP_BUDGETS.get((field, case.workers))):
+        return (at_most(budget, of=peer),)
+    return ()
 
 
 def _single_slots() -> Comparisons:

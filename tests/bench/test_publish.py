@@ -76,7 +76,7 @@ def test_release_set_replaces_every_figure_and_keeps_the_prose(save, root, page)
     assert "| undo the move | 777 units (767 to 797) | the move | 7.77 (7.67 to 7.97) |\n" in text
     assert "| Procrastinate: 100 (100 to 100) | 7.77 (7.67 to 7.97) |\n" in text
     budgets = (root / BUDGETS).read_text()
-    assert "per unique job | ≤ 1.3 × Procrastinate | **missed** |" in budgets  # noqa: RUF001
+    assert "per unique job | ≤ 1.1 × Procrastinate | **missed** |" in budgets  # noqa: RUF001
     assert "enqueue a job | ≥ 4 × Procrastinate | met |" in budgets  # noqa: RUF001
     assert "aren't published yet" not in text
     assert {text.count(f"\n| {line.what} |") for line in RELEASE_LINES.values()} == {1}

@@ -142,11 +142,6 @@ class Change:
         plain = hints.replace("j.metadata", "'{}'::jsonb")
         return f"(CASE WHEN j.metadata = '{{}}' THEN {plain} ELSE {hints} END)"
 
-    @property
-    def skips_jobs(self) -> bool:
-        """True if `skip_reason` can be other than null."""
-        return self.skip_reason != _NO_SKIP_REASON
-
     @cached_property
     def skip_reason(self) -> str:
         """The SQL for the reason for which a chunk skips the job `j`, which is usually null."""
