@@ -46,3 +46,17 @@ async def test_retired_schedules_are_shown_on_request(console, conn):
     page = await console.get("/cron")
     assert page.one(class_="empty")
     assert "retired" in (await console.follow(page.link("retired=1"))).row("daily").text
+
+
+async def test_page_of_a_schedule_takes_a_reason_for_a_pause(console, client, conn):
+    await declare(conn, "daily")
+    page = await console.get("/cron/schedule", name="daily")
+    assert "reason" in page.form("cron/pause").fields
+    page = await console.submit(page, "cron/pause", reason="the provider is down")
+    assert page.says("the provider is down")
+    (event,) = await client.list_events(action="schedule.paused")
+    assert event["reason"] == "the provider is down"
+
+    await client.resume_cron_job("daily")
+    await client.pause_cron_jobs(kind="report")
+    assert not (await console.get("/cron/schedule", name="daily")).says("the provider is down")

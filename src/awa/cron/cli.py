@@ -91,6 +91,7 @@ async def list_schedules(
         shown = rows if out.as_json else [_line(row) for row in rows]
         empty = "No schedules. Programs add them with client.periodic(…) or set_cron_job(…)."
         out.listing(shown, _COLUMNS, empty="No schedule matches." if search or kind else empty)
+        out.warn(wording.warnings_of(rows))
         if following:
             out.say("There are more schedules. Use --search, or raise --limit.")
 
@@ -496,6 +497,8 @@ def _line(row: CronJob) -> dict[str, Any]:
         state = f"workers declare {row['versions']} versions"
     if wording.has_ended(row):
         state = state or "ended"
+    if service.is_overdue(row):
+        state = ", ".join(filter(None, ["overdue", state]))
     if row["paused_by"]:
         state = f"paused by {row['paused_by']}"
     if row["last_error"]:

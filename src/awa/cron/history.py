@@ -30,8 +30,6 @@ COUNTED_TICKS: Final = 1_000
 KEEP_TICKS: Final = 20_000
 CHECK_MAX_TICKS: Final = 500
 FORGET_MAX_TICKS: Final = 5_000
-# The leader has this long to enqueue a tick before it is shown as missed.
-DUE_S: Final = 5.0
 _ENDED: Final = {"completed": "run", "failed": "failed", "cancelled": "cancelled"}
 
 
@@ -99,6 +97,7 @@ async def get(
     limit = check_page(ticks, field="ticks")
     name = await service.own_name(conn, name, app)
     schedule = await service.get(conn, name)
+    await service.explain_overdue(conn, [schedule])
     end = (schedule["retired_at"] or schedule["now"]) + INSTANT
     recent = await _expected(schedule, end, COUNTED_TICKS + 1)
     counted = recent[:COUNTED_TICKS]
@@ -166,7 +165,7 @@ async def _start_of_gap(conn: Connection, schedule: CronJob, missed: datetime) -
 def _is_due(schedule: CronJob, tick: datetime) -> bool:
     following = schedule["next_fires"]
     tick += timedelta(seconds=schedule["offset_s"])
-    is_fresh = schedule["now"] - tick < timedelta(seconds=DUE_S)
+    is_fresh = schedule["now"] - tick < timedelta(seconds=service.DUE_S)
     return is_fresh and bool(following) and tick >= following[0]
 
 

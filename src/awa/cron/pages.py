@@ -4,13 +4,14 @@ from typing import Any, Final, cast, get_args
 
 from fastapi import APIRouter, Request, Response
 
-from awa import batch
+from awa import batch, timeline
 from awa.core.errors import Conflict, ValidationError, invalid_field
 from awa.core.query.searching.search_words import instant
 from awa.cron import api, backfill, bulk_changes, history, service, waiting_jobs, wording
 from awa.cron.bulk_changes import Action, Change
 from awa.cron.times import local_time, pause_time
-from awa.toolkit.console.pages import PageRoute, go
+from awa.toolkit.console.context import url_for
+from awa.toolkit.console.pages import PageRoute, go, go_back
 from awa.toolkit.console.render import render, sentence
 from awa.toolkit.console.shown import refuse_another_pause, shown
 from awa.toolkit.console.sorting import page_rows
@@ -22,6 +23,8 @@ from awa.toolkit.http.forms import read_form
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
 PAGE_TICKS: Final = 20
+# The parameters of the list, which the pages that are opened from it pass on.
+VIEW_PARAMETERS: Final = ("search", "kind", "retired", "sort", "cursor")
 CHANGE_FIELDS: Final = ("action", "kind", "search", "to_kind", "to_queue", "paused_since")
 
 
@@ -50,6 +53,9 @@ async def schedules(
         cursor=cursor,
         next_cursor=next_cursor,
         retired="1" if retired else "",
+        place=_place(request),
+        is_overdue=service.is_overdue,
+        warnings=wording.warnings_of(rows),
     )
 
 
@@ -125,7 +131,7 @@ async def confirm_change(request: Request) -> Response:
         notice += f" Nothing was changed in {', '.join(missing)}, which can't be reached."
     kind = change.to_kind or change.kind
     path = "/cron"
-    query = {"search": change.search, "kind": kind}
+    query = _place(request) | {"search": change.search, "kind": kind}
     if "paused_since" in result:
         notice += (
             " To resume them, and any matching schedules that are paused later, keep the address"
@@ -156,11 +162,22 @@ async def schedule(request: Request, name: str, cursor: str | None = None) -> Re
         "cron/schedule.html",
         row=row,
         cursor=cursor,
+        pause_reason=await _pause_reason(request, row),
         missed=wording.missed_words(row),
         local_time=local_time,
         has_ended=wording.has_ended,
+        is_overdue=service.is_overdue,
         tick_note=wording.tick_note,
     )
+
+
+async def _pause_reason(request: Request, row: service.CronJob) -> str | None:
+    """Return why a schedule is paused, which only the timeline records."""
+    if row["paused_at"] is None:
+        return None
+    pause = timeline.EventFilter(row["paused_at"], action="schedule.paused", subject=row["name"])
+    events, _ = await timeline.page(target_of(request), pause, limit=1, with_jobs=False)
+    return events[0]["reason"] if events else None
 
 
 @router.get("/cron/backfill")
@@ -230,13 +247,14 @@ async def trigger(request: Request) -> Response:
 @needs(Right.CHANGE)
 async def pause(request: Request) -> Response:
     """Pause a schedule."""
-    name = (await read_form(request)).required("name")
+    form = await read_form(request)
+    name = form.required("name")
     async with changing(request) as conn:
-        row = await service.pause(conn, name, actor_of(request).name)
+        row = await service.pause(conn, name, actor_of(request).name, reason=form.get("reason"))
     if warnings := row.get("warnings"):  # it was paused already
-        return _to_list(request, "\n".join(["", *warnings]))
+        return _return_to_page(request, "\n".join(["", *warnings]))
     advice = waiting_jobs.search_advice(row["kind"])
-    return _to_list(request, f"The schedule {name} is paused. {advice}")
+    return _return_to_page(request, f"The schedule {name} is paused. {advice}")
 
 
 @router.get("/cron/remove")
@@ -285,7 +303,7 @@ async def remove(request: Request) -> Response:
     except Conflict as refused:
         return await _remove_page(request, name, sentence(refused.message), form.get("reason"))
     advice = waiting_jobs.search_advice(row["kind"])
-    return _to_list(request, f"The schedule {name} was removed. {advice}")
+    return _return_to_page(request, f"The schedule {name} was removed. {advice}")
 
 
 @router.post("/cron/resume")
@@ -299,13 +317,13 @@ async def resume(request: Request) -> Response:
         _, row = await history.resume(conn, name)
     if row["missed_ticks"]:  # its page offers the backfill
         return go(request, "/cron/schedule", name=name, notice=f"The schedule {name} is resumed.")
-    return _to_list(request, f"The schedule {name} is resumed.")
+    return _return_to_page(request, f"The schedule {name} is resumed.")
 
 
-def _to_list(request: Request, notice: str) -> Response:
-    """Go back to the page of the list that had the button."""
-    return go(request, "/cron", notice=notice, **_place(request))
+def _return_to_page(request: Request, notice: str) -> Response:
+    """Return to the page of the button, or to the list from which its form was opened."""
+    return go_back(request, url_for(request, "/cron", **_place(request)), notice=notice)
 
 
 def _place(request: Request) -> dict[str, Any]:
-    return {name: request.query_params.get(name) for name in ("search", "kind", "cursor")}
+    return {name: request.query_params.get(name) for name in VIEW_PARAMETERS}

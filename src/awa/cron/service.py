@@ -18,6 +18,7 @@ from awa.core.db.errors import Failure, classify
 from awa.core.db.reasons import because
 from awa.core.db.run import Connection, Row
 from awa.core.engine.change import get_job
+from awa.core.engine.working import runtimes
 from awa.core.errors import AwaError, Conflict, NotFound, UniqueConflict, ValidationError
 from awa.core.job import Job
 from awa.core.json import to_text
@@ -52,6 +53,10 @@ DYNAMIC_KEEP_TICKS: Final = 100
 DYNAMIC_LABEL: Final = "(created)"
 CATCH_UP_MAX_TICKS: Final = 100
 NEXT_FIRES: Final = 5
+# The leader has this long to enqueue a tick before it is shown as overdue, or as missed.
+DUE_S: Final = 5.0
+NO_LEADER: Final = "No maintenance leader is running, so schedules enqueue no jobs."
+LEADER_IS_BEHIND: Final = "The maintenance leader hasn't enqueued the overdue runs yet."
 
 
 class CronJob(JobOptions, Result):
@@ -74,6 +79,7 @@ class CronJob(JobOptions, Result):
         versions: How many different versions of it the workers declare.
         next_fire_at: When it is next due.
         next_fires: Up to five upcoming runs. The list is empty unless the schedule is active.
+            If the first run is overdue, `warnings` says why in the results of lists and look-ups.
         last_tick_at: The due time of its last run.
         fired_at: When it last ran.
         fired_count: How many jobs it has enqueued.
@@ -320,7 +326,23 @@ async def page(
     params |= {"name": None, "search": part, "kind": kind and check_kind(kind), "retired": retired}
     rows = await run.rows(conn, "cron/list", params)
     shown, following = BY_NAME.page(rows, limit, lambda row: row["name"])
-    return [_document(row) for row in shown], following
+    schedules = [_document(row) for row in shown]
+    await explain_overdue(conn, schedules)
+    return schedules, following
+
+
+def is_overdue(schedule: CronJob) -> bool:
+    """Return whether the leader should have enqueued the schedule's next run already."""
+    runs = schedule["next_fires"]
+    return bool(runs) and schedule["now"] - runs[0] >= timedelta(seconds=DUE_S)
+
+
+async def explain_overdue(conn: Connection, schedules: Sequence[CronJob]) -> None:
+    """Add the reason to the `warnings` of each overdue schedule."""
+    if overdue := list(filter(is_overdue, schedules)):
+        reason = LEADER_IS_BEHIND if await runtimes.leader(conn) else NO_LEADER
+        for schedule in overdue:
+            schedule["warnings"] = [reason]
 
 
 async def get(conn: Connection, name: str) -> CronJob:
@@ -454,7 +476,9 @@ def _document(row: Row) -> CronJob:
         upcoming = [row["next_fire_at"]]
         try:
             when = row["cron_expr"], row["timezone"]
-            upcoming += next_ticks(*when, upcoming[0], NEXT_FIRES - 1, Bounds.of(row))
+            # Ticks that have passed since an overdue one are no runs of the future.
+            after = max(upcoming[0], row["now"] - timedelta(seconds=row["offset_s"]))
+            upcoming += next_ticks(*when, after, NEXT_FIRES - 1, Bounds.of(row))
         except ValidationError as problem:  # one invalid schedule must not break the list
             row["last_error"] = str(problem)
     if row["offset_s"] and row["next_fire_at"] is not None:

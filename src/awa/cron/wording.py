@@ -1,6 +1,6 @@
 """Describe schedules, their ticks and backfills in sentences."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from datetime import datetime
 from typing import Final
 
@@ -9,7 +9,7 @@ from awa.core.units.formatting import brief, exact_span, format_span, quantity
 from awa.cron.backfill import Backfill
 from awa.cron.bulk_changes import Change, CronChange
 from awa.cron.history import COUNTED_TICKS, CronHistory, Tick
-from awa.cron.service import CronJob
+from awa.cron.service import CronJob, is_overdue
 from awa.cron.times import local_time
 
 LISTED_MAX_TICKS: Final = 10
@@ -127,6 +127,11 @@ def _left_out(change: Change, result: CronChange) -> str:
     return f" Left out: {words}." if words else ""
 
 
+def warnings_of(rows: Iterable[CronJob]) -> list[str]:
+    """Return the warnings of a list of schedules, each once."""
+    return list(dict.fromkeys(warning for row in rows for warning in row.get("warnings", ())))
+
+
 def has_ended(row: CronJob) -> bool:
     """Return whether a schedule has no tick left before its end."""
     return row["end_at"] is not None and row["next_fire_at"] is None and not row["last_error"]
@@ -150,8 +155,7 @@ def _state(row: CronJob) -> Iterator[str]:
         yield f"Its end is {at(row['end_at'])}, so no tick is left."
     elif row["end_at"]:
         yield f"Its end is {at(row['end_at'])}."
-    if row["next_fires"]:
-        yield f"Its next tick is at {at(row['next_fires'][0])}."
+    yield from _next_tick(row, at)
     if row["versions"] > 1:
         yield f"Running workers declare it in {row['versions']} ways. The newest is in force."
     if row["app"]:
@@ -161,6 +165,14 @@ def _state(row: CronJob) -> Iterator[str]:
     if row["offset_s"]:
         yield f"Its jitter delays each tick by {quantity(row['offset_s'], 'second')}."
     yield _totals(row)
+
+
+def _next_tick(row: CronJob, at: Callable[[datetime], str]) -> Iterator[str]:
+    if is_overdue(row):
+        yield f"Its tick at {at(row['next_fires'][0])} is overdue."
+        yield from row.get("warnings", ())
+    elif row["next_fires"]:
+        yield f"Its next tick is at {at(row['next_fires'][0])}."
 
 
 def _totals(row: CronJob) -> str:

@@ -7,7 +7,8 @@ from typing import Annotated, Any, Final
 import typer
 
 from awa.core.checks import check_queue
-from awa.core.units.formatting import attempts
+from awa.core.query.redaction.shown import shown
+from awa.core.units.formatting import attempts, brief
 from awa.dead_letters import service
 from awa.dead_letters.service import REASONS, DeadLetterFilter
 from awa.toolkit.cli.flags import Cursor, Limit, with_flags
@@ -64,6 +65,7 @@ _LETTERS: Final = (
     Column("tries", "TRY", right=True, plain=True, minor=True),
     Column("fingerprint", "CAUSE", plain=True),
     Column("error", "ERROR", elastic=True),
+    Column("args", "ARGUMENTS", elastic=True, minor=True),
 )
 _DEPTHS: Final = (
     Column("queue", "QUEUE", plain=True),
@@ -94,8 +96,8 @@ def list_letters(
     async def work(session: Session) -> None:
         pages = await session.parts(service.page_for_reader, chosen, limit=limit, cursor=cursor)
         for out, (rows, more, warnings) in pages:
-            shown = rows if out.as_json else [_line(row) for row in rows]
-            out.page(shown, _LETTERS, empty="No dead letters found.", more=more, warnings=warnings)
+            lines = rows if out.as_json else [_line(row) for row in rows]
+            out.page(lines, _LETTERS, empty="No dead letters found.", more=more, warnings=warnings)
 
     run(context, work)
 
@@ -156,4 +158,4 @@ def keep(
 
 
 def _line(row: service.DeadLetter) -> Mapping[str, Any]:
-    return {**row, "tries": attempts(row, separator="/")}
+    return {**row, "tries": attempts(row, separator="/"), "args": brief(shown(row)["args"])}

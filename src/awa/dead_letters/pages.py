@@ -18,7 +18,7 @@ from awa.dead_letters.service import DeadLetterFilter
 from awa.toolkit.console.context import url_for
 from awa.toolkit.console.pages import PageRoute, go, is_typed
 from awa.toolkit.console.render import render
-from awa.toolkit.console.sorting import page_rows
+from awa.toolkit.console.sorting import page_rows, sort_of
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading
 from awa.toolkit.http.forms import read_form
@@ -135,7 +135,8 @@ async def purge(request: Request) -> Response:
         return go(request, "/operations/{}", result.operation["id"])
     deleted = formatting.quantity(result.changed, "dead letter")
     was = "was" if result.changed == 1 else "were"
-    return go(request, PATH, notice=f"{deleted} {was} permanently deleted.")
+    notice = f"{deleted} {was} permanently deleted."
+    return go(request, PATH, notice=notice, queue=chosen.queue, sort=sort_of(request))
 
 
 async def _ask(

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 from typing import Any, Final
-from urllib.parse import urlencode
 
 from fastapi import APIRouter, Request, Response
 
@@ -26,9 +25,9 @@ from awa.queues.composition import composition
 from awa.queues.service import queue_limits
 from awa.queues.unused import unused_queues
 from awa.toolkit.console import failures
-from awa.toolkit.console.context import database_url, operation_url, queue_url
+from awa.toolkit.console.context import operation_url, queue_url, url_for
 from awa.toolkit.console.history_card import history_card
-from awa.toolkit.console.pages import PageRoute, go_to, is_confirmed, must_be_typed
+from awa.toolkit.console.pages import PageRoute, go_back, go_to, is_confirmed, must_be_typed
 from awa.toolkit.console.render import render
 from awa.toolkit.console.shown import as_texts, edited, refuse_another_pause, refuse_overwriting
 from awa.toolkit.console.sorting import page_rows
@@ -187,15 +186,9 @@ def _for_notice(settings: service.QueueSettings) -> list[str]:
 
 
 def _return_to_page(request: Request, name: str, notice: str) -> Response:
-    """Return to the list of queues if the form was there, and otherwise to the queue's page."""
-    query = request.query_params
-    if not (served(request).members or "back" in query):
-        return go_to(request, queue_url(request, name), notice=notice)
-    kept = ("search", "sort", "cursor", "unused")
-    view = urlencode({key: query[key] for key in kept if key in query})
-    database = None if query.get("back") == "fleet" else served(request).name
-    path = f"/queues?{view}" if view else "/queues"
-    return go_to(request, database_url(request, database, path), notice=notice)
+    """Return to the page of the button, or else to the queue. A fleet has only the list."""
+    link = url_for(request, "/queues") if served(request).members else queue_url(request, name)
+    return go_back(request, link, notice=notice)
 
 
 @router.get("/queue/limits")

@@ -5,8 +5,10 @@ from typing import TYPE_CHECKING
 from awa.core import lazy
 
 if TYPE_CHECKING:
-    from awa.timeline.service import marks
+    from awa.timeline.service import EventFilter, marks, page
 else:
-    __getattr__, __dir__ = lazy.exports(globals(), {"awa.timeline.service": ["marks"]})
+    __getattr__, __dir__ = lazy.exports(
+        globals(), {"awa.timeline.service": ["EventFilter", "marks", "page"]}
+    )
 
-__all__ = ["marks"]
+__all__ = ["EventFilter", "marks", "page"]

@@ -82,6 +82,13 @@ def form_page_url(request: Request) -> str | None:
     return safe_next(request, page.path + (f"?{page.query}" if page.query else ""))
 
 
+def page_url(request: Request) -> str | None:
+    """Return the link to the page that is shown, with its search, order and position."""
+    if request.method == "POST":
+        return form_page_url(request)
+    return view_url(request, cursor=request.query_params.get("cursor"))
+
+
 def sort_url(request: Request, sort: str) -> str:
     """Return the link to the first page of the current list in another order."""
     return view_url(request, sort=sort)
@@ -91,7 +98,7 @@ def view_url(request: Request, **changes: str | None) -> str:
     """Return the link to this page with other parameters. None removes a parameter."""
     query = {**request.query_params, "cursor": None, "part": None, **changes}
     given = urlencode({name: value for name, value in query.items() if value is not None})
-    return request.url.path + (f"?{given}" if given else "")
+    return quote(request.scope["path"]) + (f"?{given}" if given else "")
 
 
 def job_url(request: Request, job_id: int, **query: object) -> str:
@@ -189,6 +196,7 @@ def page_context(request: Request) -> dict[str, Any]:
         "can_log_out": bool(caller and caller.session_ends_at),
         "csrf_token": caller.csrf_token if caller else "",
         "form_page": form_page_url(request),
+        "page_url": page_url(request),
         "theme": theme_of(request),
         "version": VERSION,
         "pages": PAGES,

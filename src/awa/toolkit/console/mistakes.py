@@ -13,7 +13,7 @@ from starlette.types import Message
 
 from awa.core.errors import AwaError, FieldProblem, ValidationError, shortened
 from awa.toolkit.console.context import form_page_url
-from awa.toolkit.console.refill import PageForm
+from awa.toolkit.console.refill import PAGE_FIELD, PageForm
 from awa.toolkit.console.render import PAGE_HEADERS, sentence
 from awa.toolkit.hints import for_database
 from awa.toolkit.http.context import served
@@ -21,8 +21,6 @@ from awa.toolkit.http.errors import STATUS_OF_CODE
 from awa.toolkit.http.forms import Form
 from awa.toolkit.http.paths import safe_next, site_path
 
-# A refilled form names its page, whose address is now the form's action.
-PAGE_FIELD: Final = "form_page"
 MESSAGE_MAX_CHARS: Final = 400
 _HEADERS_OF_BODY: Final = frozenset({b"content-length", b"content-type", b"transfer-encoding"})
 

@@ -16,6 +16,7 @@ from awa.core.units.numbers import whole_number
 from awa.toolkit.console import render as console
 from awa.toolkit.console.context import form_page_url, url_for
 from awa.toolkit.console.mistakes import back_to_form
+from awa.toolkit.console.refill import PAGE_FIELD
 from awa.toolkit.console.render import PAGE_HEADERS, render
 from awa.toolkit.console.sign_in import note_accepted, note_refused
 from awa.toolkit.http import errors
@@ -24,7 +25,7 @@ from awa.toolkit.http.admission import admit
 from awa.toolkit.http.context import NeedsDatabase, filtering_as_caller, served
 from awa.toolkit.http.fleet import unreachable
 from awa.toolkit.http.forms import Form
-from awa.toolkit.http.paths import site_path
+from awa.toolkit.http.paths import safe_next, site_path
 
 # Changes of more jobs are confirmed by typing their number.
 
@@ -93,13 +94,31 @@ def go(request: Request, path: str, *parts: object, notice: str = "", **query: o
 
 
 def go_to(request: Request, link: str, *, notice: str = "") -> Response:
-    """As `go`, for a link from awa.toolkit.console.context."""
+    """As `go`, for a link from awa.toolkit.console.context.
+
+    A link to the form's own page keeps that page's search and order, unless it has a query.
+    """
+    page = _named_page(request) or form_page_url(request)
+    if page and page.partition("?")[0] == link:
+        link = page
     response = RedirectResponse(link, 303, headers=PAGE_HEADERS)
     if notice:
         if served(request).members and (names := ", ".join(unreachable(request))):
             notice += f" This doesn't apply to {names}, which couldn't be reached."
         console.set_notice(request, response, notice)
     return response
+
+
+def go_back(request: Request, otherwise: str, *, notice: str) -> Response:
+    """As `go_to`, for a button that several pages have: return to the page that it was on."""
+    return go_to(request, _named_page(request) or otherwise, notice=notice)
+
+
+def _named_page(request: Request) -> str | None:
+    form = getattr(request.state, "form", None)
+    link = form.many(PAGE_FIELD)[:1] if isinstance(form, Form) else []
+    is_local = link and safe_next(request, link[0], root=site_path(request)) == link[0]
+    return link[0] if is_local else None
 
 
 def error_page(request: Request, error: Exception) -> Response:

@@ -16,6 +16,8 @@ from awa.toolkit.console.shown import PREFIX, shown
 from awa.toolkit.http.admission import CSRF_FIELD
 from awa.toolkit.http.forms import Form
 
+# A button names its page, and so does a refilled form, whose address is the form's action.
+PAGE_FIELD: Final = "form_page"
 _MESSAGE: Final = Markup('<span class="problem" id="{}" role="alert">{}</span>')
 
 
@@ -74,7 +76,7 @@ class PageForm:
             tag.get("value") in sent.many(name)
             for tag in self.controls
             if tag.get("type") == "hidden"
-            and not (name := tag.get("name")).startswith((PREFIX, CSRF_FIELD))
+            and not (name := tag.get("name")).startswith((PREFIX, CSRF_FIELD, PAGE_FIELD))
         )
 
     def field_for(self, name: str) -> str:

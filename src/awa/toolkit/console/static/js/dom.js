@@ -3,6 +3,12 @@
 export const $ = (selector, root = document) => root.querySelector(selector);
 export const $$ = (selector, root = document) => [...root.querySelectorAll(selector)];
 
+// The elements that match in a node, including itself.
+export const within = (selector, node) => {
+  if (!(node instanceof Element)) return [];
+  return [node, ...$$(selector, node)].filter((element) => element.matches(selector));
+};
+
 export const on = (target, type, listener, options) => {
   target?.addEventListener(type, listener, options);
 };

@@ -9,8 +9,10 @@
 // its own stops. Updates pause in a hidden tab, except with [data-live-background], where the title
 // of the tab reports the end. While updates fail, the page's header says so.
 
-import { $, $$ } from "./dom.js";
-import { hasInput, keepAnswer, merge } from "./merge.js";
+import { keepAnswer } from "./answer.js";
+import { $, $$, onAny } from "./dom.js";
+import { typedForms } from "./forms.js";
+import { merge } from "./merge.js";
 import { clearExpired, hasExpired } from "./sign_in.js";
 import { clearStale, reportStale } from "./stale.js";
 
@@ -63,6 +65,10 @@ class Live {
       if (this.busy) this.again = true;
       else this.refresh();
     });
+    // A blocked form may be holding back its successor.
+    for (const type of ["pointerout", "focusout"]) {
+      onAny(type, "form:has([aria-disabled=true])", () => this.soon());
+    }
     this.begin();
   }
 
@@ -167,7 +173,7 @@ class Live {
     const fresh = new DOMParser().parseFromString(await answer.text(), "text/html");
     if (answer.redirected && !$("[data-live], [data-part]", fresh)) {
       // The session has ended. Reloading shows the login, but would lose what has been typed.
-      if (!hasInput()) location.reload();
+      if (!typedForms(document.body).length) location.reload();
       throw new Refusal("Updates need a new sign-in.");
     }
     if (answer.status === 404) throw new Refusal("What it shows no longer exists.");

@@ -4,38 +4,15 @@
 // somebody has typed into it, it even outlives its subject, but can then no longer be sent.
 // [data-kept] marks what updates don't contain, or what belongs to a script.
 
+import { expireAnswer } from "./answer.js";
 import { $, $$ } from "./dom.js";
+import * as forms from "./forms.js";
 
 // The user or a script sets these.
 const LOCAL_ATTRIBUTES = new Set(["open", "tabindex", "data-copied", "data-sent"]);
-const FIELDS = "input:not([type=hidden]), select, textarea";
 
 const isElement = (node) => node instanceof Element;
-const within = (selector, node) =>
-  isElement(node) ? [node, ...$$(selector, node)].filter((one) => one.matches(selector)) : [];
-
-const isEdited = (field) => {
-  if (field.matches("select")) {
-    const preset = [...field.options].findIndex((option) => option.defaultSelected);
-    return field.selectedIndex > -1 && field.selectedIndex !== Math.max(0, preset);
-  }
-  if (field.matches("[type=checkbox], [type=radio]")) return field.checked !== field.defaultChecked;
-  return field.value !== field.defaultValue;
-};
-
-// The server returns the input of a refused form as the defaults of its fields. See mistakes.py.
-const isTyped = (form) =>
-  form.matches("[data-refused], [data-kept]") || $$(FIELDS, form).some(isEdited);
-const typedForms = (node) => within("form", node).filter(isTyped);
-export const hasInput = () => typedForms(document.body).length > 0;
-
-// What a form does, and to what.
-const SUBJECT = "input[type=hidden]:not([name=csrf_token], [name=form_page], [name^='shown.'])";
-const purposeOf = (form) =>
-  JSON.stringify([form.getAttribute("action"), ...$$(SUBJECT, form).map((one) => one.value)]);
-
-const offers = (node, form) =>
-  within("form", node).some((other) => purposeOf(other) === purposeOf(form));
+const offers = (node, form) => forms.purposesIn(node).has(forms.purposeOf(form));
 
 // The name of a row, a card or a notice, without the remarks that change.
 const nameOf = (element) => {
@@ -50,7 +27,7 @@ const nameOf = (element) => {
 // Nodes with the same key are versions of each other, in their order.
 const keyOf = (node) => {
   if (!isElement(node)) return node.nodeName;
-  if (node.matches("form")) return purposeOf(node);
+  if (node.matches("form")) return forms.purposeOf(node);
   if (node.matches("[data-live]")) return "live";
   const label = node.getAttribute("id") ?? node.dataset.part;
   return [node.nodeName, label ?? [node.classList[0], nameOf(node)]].join();
@@ -66,18 +43,13 @@ const pathOf = (element, top) => {
 
 const atPath = (path, top) => path.reduce((at, index) => at?.children[index], top);
 
-// A button in a table must not become the button of another row just before it is pressed.
-const movesButton = (table, fresh) =>
-  $$("tr form button:is(:hover, :focus)", table).some(({ form }) => {
-    const other = atPath(pathOf(form, table), fresh);
-    return !other?.matches("form") || purposeOf(other) !== purposeOf(form);
-  });
-
 const isHeld = (element, fresh) => {
   if (element.matches("[data-kept], [data-selecting]")) return true;
-  if (element.matches("form")) return isTyped(element) || $(`:is(${FIELDS}):focus`, element);
+  if (element.matches("form")) return forms.isInUse(element);
+  if (element.matches(".actions, .row, td")) return forms.swapsControl(element, fresh);
   if (!element.matches("table, ul")) return false;
-  return $("[data-menu][open], .pick input:checked", element) || movesButton(element, fresh);
+  if ($("[data-menu][open], .pick input:checked", element)) return true;
+  return forms.swapsRow(element, (row) => atPath(pathOf(row, element), fresh), nameOf);
 };
 
 // Map each child of `fresh` to its older version, if it has one.
@@ -85,7 +57,7 @@ const pairsOf = (element, fresh) => {
   const pairs = new Map();
   const waiting = new Map();
   for (const node of element.childNodes) {
-    const [form] = typedForms(node);
+    const [form] = forms.typedForms(node);
     const other = form && [...fresh.children].find((one) => !pairs.has(one) && offers(one, form));
     if (other?.nodeName === node.nodeName) {
       pairs.set(other, node);
@@ -104,7 +76,7 @@ const pairsOf = (element, fresh) => {
 // Remove an outdated node, except for typed forms and what labels them.
 const discard = (node) => {
   if (isElement(node) && node.matches("[data-kept]")) return;
-  if (!typedForms(node).length) node.remove();
+  if (!forms.typedForms(node).length) node.remove();
   else if (!node.matches("form, tr, details")) [...node.childNodes].forEach(discard);
 };
 
@@ -147,42 +119,16 @@ const mergeNode = (node, fresh) => {
   }
 };
 
-const setOutdated = (form, isOutdated) => {
-  if (isOutdated === Boolean($("[data-outdated]", form))) return;
-  for (const button of $$("button", form)) button.disabled = isOutdated;
-  if (!isOutdated) {
-    $("[data-outdated]", form).remove();
-    return;
-  }
-  const note = document.createElement("p");
-  note.className = "why-not";
-  note.dataset.outdated = "";
-  note.setAttribute("role", "status");
-  note.textContent = "This form no longer applies.";
-  ($(".card-body", form) ?? form).append(note);
-};
-
 export const merge = (element, fresh) => {
   const focused = document.activeElement;
   const top = focused.parentElement?.closest("[data-part]");
   const path = top && pathOf(focused, top);
+  const focusedChange = forms.changeOf(focused);
+  const pointedAt = forms.underPointer();
+  const aim = pointedAt && { change: forms.changeOf(pointedAt) };
+  expireAnswer(element, fresh);
   mergeNode(element, fresh);
-  for (const form of typedForms(element)) setOutdated(form, !offers(fresh, form));
-  if (path && !focused.isConnected) atPath(path, top)?.focus({ preventScroll: true });
-};
-
-// Updates don't repeat the answer to a form: its result, or why it was refused and what was typed.
-export const keepAnswer = () => {
-  for (const notice of $$("main > .notice[role=status]")) notice.dataset.kept = "";
-  // The address is the form's action, but the page's other forms have to name the page.
-  const address = $("main > [data-address]")?.dataset.address;
-  if (address) history.replaceState(null, "", address);
-  const action = $("main[data-answer]")?.dataset.answer;
-  if (!action) return;
-  for (const notice of $$("main .notice.error")) notice.dataset.kept = "";
-  for (const form of $$("main form[method=post]")) {
-    const wasSent = form.getAttribute("action").split("?")[0] === action;
-    const isFilled = $$(FIELDS, form).some((field) => field.value);
-    if ($("[aria-invalid]", form) || (wasSent && isFilled)) form.dataset.refused = "";
-  }
+  forms.blockForms(element, forms.purposesIn(fresh), aim);
+  const successor = path && !focused.isConnected ? atPath(path, top) : null;
+  if (forms.changeOf(successor) === focusedChange) successor?.focus({ preventScroll: true });
 };

@@ -3,6 +3,7 @@
 import { startCharts } from "./charts.js";
 import { startCopying } from "./copy.js";
 import { $, $$, on } from "./dom.js";
+import { startForms } from "./forms.js";
 import { onSwap, startLive } from "./live.js";
 import { startSignIn } from "./sign_in.js";
 import { startSuggestions } from "./suggestions.js";
@@ -34,18 +35,6 @@ const startSearchKey = () => {
     event.preventDefault();
     box.focus();
     box.select();
-  });
-};
-
-// Don't send a form twice.
-const startForms = () => {
-  on(document, "submit", (event) => {
-    if (event.defaultPrevented || event.target.method !== "post") return;
-    if (event.target.dataset.sent !== undefined) event.preventDefault();
-    event.target.dataset.sent = "";
-  });
-  on(window, "pageshow", () => {
-    for (const form of $$("form[data-sent]")) delete form.dataset.sent;
   });
 };
 
