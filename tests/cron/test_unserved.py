@@ -31,7 +31,7 @@ async def test_findings_have_the_count_and_the_repair(client, conn, deployed):
     found = await findings(conn)
     assert all("2 schedules" in finding.title for finding in found.values())
     assert {code: finding.command for code, finding in found.items()} == {
-        "schedules_of_unknown_kind": "awa cron change --kind send_report --to-kind NEW_KIND",
+        "schedules_of_unknown_kind": "awa cron list --kind send_report",
         "schedules_without_worker": "awa cron change --kind invoice --to-queue invoices",
     }
     misspelt = await client.change_cron_jobs(kind="invoice", to_queue="invoice", preview=True)

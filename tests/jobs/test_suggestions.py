@@ -75,14 +75,13 @@ async def test_end_and_undo_of_a_rule_spare_jobs_that_were_already_in_its_queue(
     await follow(ended.out, "To undo that", source="rules/render.py", changes=moved)
 
 
-async def test_pause_and_resume_of_a_release_spare_other_releases(conn, awa, follow):
-    await acme_fails(conn, release="2")
+async def test_pause_of_a_release_spares_others_and_the_doctor_keeps_it(conn, awa, follow):
+    await attempt(conn, [invoice(0)] * 20, lambda _: True, release="2")
+    await attempt(conn, [invoice(0)] * 40, lambda _: False, release="1")
     await conn.execute("INSERT INTO awa.releases VALUES ('1'), ('2') ON CONFLICT DO NOTHING")
     await conn.execute("UPDATE awa.releases SET deployed_at = now()")
     only = {"changes": ["2"], "add": (), "watching": "SELECT release, paused_at FROM awa.releases"}
-    why = await to_thread(awa, "why", "release:2")
+    why = await to_thread(awa, "why")
     await follow(why.out, "from claiming", source="jobs/causes/cli.py", **only)
     doctor = await to_thread(awa, "doctor")
-    await follow(
-        doctor.out, "resume this one", source="monitoring/diagnosing/release_findings.py", **only
-    )
+    assert "release resume" not in doctor.out

@@ -2,6 +2,7 @@
 findings.
 """
 
+from asyncio import to_thread
 from collections.abc import Callable
 from typing import Any
 from uuid import uuid4
@@ -42,6 +43,24 @@ def test_problems_of_the_running_system_do_not_change_the_exit_code(awa: Awa) ->
     ran = awa("--json", "doctor")
     assert (ran.code, ran.document["severity"]) == (0, "problem")
     assert found(ran).keys() >= {"server", "schema", "rights", "no_leader"}
+
+
+async def test_healthy_doctor_prints_one_line_and_json_keeps_all(awa, world, client, healthy):
+    await client.create_rule("breaker", {}, {"kind": "a"})
+    await client.create_rule("limit", {"max_running": 1}, {"kind": "b"})
+    for number in range(12):  # more than a report lists
+        await client.create_rule("hold", {}, {"kind": f"idle{number}"})
+    assert (await to_thread(awa, "doctor")).out == "No problems found.\n"
+    assert "Rule" not in (await to_thread(awa, "status")).out
+    assert found(await to_thread(awa, "--json", "doctor")).keys() >= {"rule_active", "schema"}
+    assert "rule_active" in (await to_thread(awa, "--json", "status")).out
+
+    await client.create_rule("hold", {}, {"kind": "held"})
+    await world.enqueue(1, "email", kind="held")
+    await world.claim(queue="email")
+    for command in "doctor", "status":
+        shown = (await to_thread(awa, command)).out
+        assert (shown.count("Rule in force"), "held" in shown) == (1, True)
 
 
 def test_names_are_shown_unchanged_and_quoted_in_commands(awa: Awa) -> None:
@@ -108,7 +127,7 @@ def test_read_only_default_of_the_database_is_explained(awa: Awa, database_url: 
         assert "writable" in findings[code]["next_step"]
     finding = findings["read_only"]
     assert finding["severity"] == "problem"
-    assert "default_transaction_read_only" in finding["command"]
+    assert ("default_transaction_read_only" in finding["detail"], finding["command"]) == (True, "")
     refused = awa("--json", "enqueue", "--kind", "k")
     assert (refused.code, "doctor" in refused.error["hint"]) == (1, True)
 

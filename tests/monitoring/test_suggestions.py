@@ -1,19 +1,25 @@
 """The commands and links of findings select only the jobs that the findings describe."""
 
+from asyncio import to_thread
 from dataclasses import asdict, replace
+from datetime import UTC, datetime, timedelta
 from urllib.parse import parse_qs, urlsplit
 
+import pydantic
 import pytest
 
 import awa
+from awa.core.engine.inserting.task_keys import publish_keys
 from awa.core.json import loads, to_json, to_text
 from awa.monitoring import offers
 from awa.monitoring.diagnosing import halt_findings
-from awa.monitoring.diagnosing.queue_findings import about_unknown_kinds
 from awa.monitoring.findings import Finding, Severity
 from awa.monitoring.fleet import joined
 from awa.monitoring.notifying import messages
+from awa.rules.defining.declarations import declare
+from awa.testing import drain
 from tests.batch.sequential import STRICT
+from tests.fixtures.suggestions import suggested
 from tests.monitoring.findings import DOWN, FAILURES, fail, open_findings
 
 pytestmark = pytest.mark.usefixtures("healthy")
@@ -64,22 +70,131 @@ async def test_repair_of_blocked_keys_spares_a_first_failure(world, follow, monk
     await follow(step, "run:", source="monitoring/diagnosing/halt_findings.py", changes=blocking)
 
 
-async def test_new_kind_spares_other_queues_and_ended_jobs(world, follow):
+async def test_unknown_kind_gets_no_guessed_name_and_its_link_spares_other_jobs(world, client):
     await fail(world, "sms")
     await world.enqueue(1, "phone", kind="sms")
     waiting = await world.enqueue(1, "email", kind="sms")
     await world.return_unknown("email")
-    command = (await finding(world, "unknown_kind")).command
-    await follow(command, source="monitoring/diagnosing/queue_findings.py", changes=waiting)
+    found = await finding(world, "unknown_kind")
+    assert found.command == ""
+    assert [job.id for job in await client.list_jobs(found.search)] == waiting
 
 
-async def test_removal_of_an_argument_spares_other_queues(world, client, follow):
-    job, _ = [await client.insert({"cc": 1}, kind="k", queue=name) for name in ("old", "new")]
-    await world.conn.execute("DELETE FROM awa.leases")
-    now = await world.now()
-    row = {"kind": "k", "queue": "old", "argument": "cc", "since": now, "jobs": 1}
-    (found,) = about_unknown_kinds([row | {"knowing": 1, "workers": 1}], now)
-    await follow(found.command, source="monitoring/diagnosing/queue_findings.py", changes=[job.id])
+class Options(pydantic.BaseModel):
+    days: int
+
+
+def embed(content: str, options: Options, force: bool = False) -> str:
+    return f"{content[:8]} {options.days}"
+
+
+DOCUMENT = "document" * 1_000
+DAYS = {"days": 3}
+
+
+async def returned(world, client, *calls):
+    """Return the IDs of jobs that a worker has returned because of their arguments."""
+    ids = [(await client.insert(args, kind="embed", queue="email")).id for args in calls]
+    async with awa.AsyncClient(world.conn.info.dsn) as worker:
+        worker.task(embed, queue="email")
+        await drain(worker, "email", now=datetime.now(UTC))
+        await publish_keys(world.conn, worker.tasks.published())
+    return ids
+
+
+@pytest.mark.parametrize(
+    ("args", "old", "new"),
+    [
+        ({"text": DOCUMENT, "options": DAYS}, "text", "content"),
+        ({"content": DOCUMENT, "options": {"age": 3}}, "options.age", "options.days"),
+    ],
+    ids=["parameter", "field"],
+)
+async def test_rename_keeps_the_value_and_replaces_none(world, client, follow, *, args, old, new):
+    both = {"text": "old", "content": "new", "options": {"age": 1, "days": 2}}
+    *ids, other = await returned(world, client, args, args, both)
+    await client.insert(args, kind="embed", queue="other")
+    found = await finding(world, "unknown_kind")
+    assert f"the argument {old} is unknown, the parameter {new} is missing" in found.detail
+    await follow(found.command, source="monitoring/diagnosing/argument_findings.py", changes=ids)
+    await world.cancel([other])
+    client.task(embed, queue="email")
+    await drain(client, "email", now=datetime.now(UTC) + timedelta(minutes=1))
+    assert (await client.wait_job(ids[0])).result == "document 3"
+
+
+@pytest.mark.parametrize(
+    "args",
+    [
+        {"content": "a", "options": DAYS, "dry_run": True},
+        {"text": "a", "title": "b", "options": DAYS},
+        {"text": "a"},
+        {"text": "a", "settings": DAYS},
+        {"pages": [1], "options": DAYS},
+        {"content": "a", "options": {}, "age": 3},
+    ],
+    ids=["optional", "two unknown", "two missing", "two each", "other type", "other place"],
+)
+async def test_arguments_without_an_evident_rename_are_only_named(world, client, args):
+    (job_id,) = await returned(world, client, args)
+    found = await finding(world, "unknown_kind")
+    assert (found.command, found.search) == (f"awa job show {job_id}", "")
+    assert "is unknown" in found.detail
+
+
+async def test_queue_page_names_the_unknown_argument(world, client, console):
+    await returned(world, client, {"text": "a"})
+    assert "the argument text of the kind embed" in (await console.get("/queues/email")).text
+
+
+async def publish(world, queue):
+    worker = awa.AsyncClient()
+    worker.task(embed, queue=queue)
+    await publish_keys(world.conn, worker.tasks.published())
+
+
+@pytest.mark.parametrize("worker", ["none", "has returned them", "has yet to claim them"])
+async def test_jobs_of_an_early_producer_are_moved_to_their_tasks_queue(world, follow, worker):
+    early = await world.enqueue(2, kind="embed")
+    if worker != "none":
+        await world.conn.execute(
+            """UPDATE awa.runtimes SET queues = '{"default": 1}', kinds = '{other}'"""
+        )
+    if worker == "has returned them":
+        await world.return_unknown("default")
+    await world.enqueue(1, "chosen", kind="embed")
+    await publish(world, "email")
+    found = await open_findings(world)
+    assert [one.code for one in found if "default" in one.queues] == ["misplaced_jobs"]
+    command = (await finding(world, "misplaced_jobs")).command
+    await follow(command, source="monitoring/diagnosing/queue_findings.py", changes=early)
+    assert command.endswith("--to=email")
+
+
+async def test_jobs_that_belong_in_the_default_queue_are_not_moved(world):
+    await world.enqueue(1, kind="embed")
+    await publish(world, "default")
+    assert [one.code for one in await open_findings(world)] == ["unserved_queue"]
+    await publish(world, "email")
+    await world.enqueue(1, kind="other")
+    assert {one.code for one in await open_findings(world)} == {"unserved_queue", "misplaced_jobs"}
+    await world.conn.execute("""UPDATE awa.runtimes SET queues = '{"default": 1}'""")
+    assert await open_findings(world) == []
+
+
+async def test_list_of_failures_has_the_jobs_that_the_finding_counts(world, awa):
+    await fail(world, "charge", 3)
+    await world.conn.execute("UPDATE awa.finished_jobs SET finalized_at = now() - interval '1 day'")
+    await fail(world, "charge", 2)
+    found = await finding(world, "jobs_failed")
+    listed = await to_thread(awa, "--json", *suggested(found.command))
+    assert ("2 jobs" in found.detail, len(listed.document["items"])) == (True, 2)
+
+
+async def test_declared_rule_is_never_ended_by_a_suggestion(world, client):
+    client.declare_rule("quota", "limit", {"max_running": 1}, "kind:a")
+    await declare(world.conn, "shop", client.declared_rules.values())
+    assert [(one.code, one.command) for one in await open_findings(world)] == [("rule_active", "")]
 
 
 async def test_resume_spares_other_paused_queues(world, follow):

@@ -17,4 +17,4 @@ def test_version_below_the_fix_is_named(monkeypatch, version, is_found):
     monkeypatch.setattr(version_findings, "FIXED_IN", {"jinja2": ("3.1.6", "CVE-2025-27516")})
     monkeypatch.setattr(version_findings, "_installed", {"jinja2": version}.get)
     details = [finding.detail for finding in about_versions()]
-    assert details == [f"jinja2 {version} (CVE-2025-27516)."] * is_found
+    assert details == [f"jinja2 {version} (CVE-2025-27516, fixed in 3.1.6)."] * is_found

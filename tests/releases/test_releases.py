@@ -182,7 +182,7 @@ async def test_pause_refuses_a_typo_and_warns_of_queues_without_a_worker(conn, c
     (unserved,) = (await client.pause_release("1.5"))["warnings"]
     assert "billing" in unserved
     (finding,) = [one for one in await diagnosis.examine(conn) if one.code == "release_paused"]
-    assert (finding.severity, finding.command) == ("warning", "awa release resume 1.5")
+    assert (finding.severity, finding.command) == ("warning", "")
     with pytest.raises(awa.NotFound):
         await client.resume_release("1.6")
 

@@ -107,6 +107,31 @@ def test_certain_refuses_what_is_undecided(awa, module, database_url, monkeypatc
         assert awa("workflow", "check", f"{module(source)}:client", flag).code == 0
 
 
+def test_renamed_parameter_is_named_with_its_repair(awa, module, database_url, monkeypatch, follow):
+    async def start(app):
+        async with app.client:
+            await app.fulfil.enqueue(1)
+            await drain(app.client, "default", reraise=True)
+            return [job.id for job in await app.client.list_jobs("kind:charge")]
+
+    def check(old, new):
+        return awa("--json", "workflow", "check", f"{module(source.replace(old, new))}:client")
+
+    source = APP.replace("@client.task", "@client.task(queue='cards')")
+    name = module(source.replace("AsyncClient()", f"AsyncClient({database_url!r})"))
+    children = asyncio.run(start(importlib.import_module(name)))
+    monkeypatch.setenv("AWA_DATABASE_URL", database_url)
+
+    (own,) = check("fulfil(order:", "fulfil(number:").document["findings"]
+    assert "parameter number is missing" in own["detail"]
+    assert "--rename" not in own["hint"]  # it would skip the workflow that has started
+
+    (child,) = check("charge(order:", "charge(number:").document["findings"]
+    assert re.search("no argument 'order'.*parameter number is missing", child["detail"])
+    asyncio.run(follow(child["hint"], source="workflows/checking/check.py", changes=children))
+    assert check("charge(order:", "charge(number:").code == 0
+
+
 def test_all_databases_of_a_fleet_are_checked(two, bare, module, monkeypatch):
     start_two(module, two.urls["us"], monkeypatch)
     monkeypatch.delenv("AWA_DATABASE_URL")

@@ -9,7 +9,6 @@ if TYPE_CHECKING:
     from awa.batch.cli.preview import outline_lines
     from awa.batch.direct import Bulk, Result
     from awa.batch.kinds import KINDS, Kind
-    from awa.batch.kinds.argument_mismatches import ArgumentMismatch, CallForm, misfits_of_call
     from awa.batch.kinds.effects import Effect
     from awa.batch.operation import throttle_in_words
     from awa.batch.preview.advice.running_jobs import THREAD_GOES_ON
@@ -44,11 +43,6 @@ else:
             "awa.batch.request.approval": ["in_words as approval_in_words"],
             "awa.batch.request.trial": ["in_words as trial_in_words"],
             "awa.batch.kinds": ["KINDS", "Kind"],
-            "awa.batch.kinds.argument_mismatches": [
-                "ArgumentMismatch",
-                "CallForm",
-                "misfits_of_call",
-            ],
             "awa.batch.kinds.effects": ["Effect"],
             "awa.batch.operation": ["throttle_in_words"],
             "awa.batch.preview.outline": ["outline as preview_outline"],
@@ -78,9 +72,7 @@ __all__ = [
     "FLEET",
     "KINDS",
     "THREAD_GOES_ON",
-    "ArgumentMismatch",
     "Bulk",
-    "CallForm",
     "Consequence",
     "Effect",
     "Kind",
@@ -98,7 +90,6 @@ __all__ = [
     "headline",
     "jobs_taken_from_queue",
     "jobs_taken_from_rule",
-    "misfits_of_call",
     "outline_lines",
     "preview_operation",
     "preview_outline",

@@ -62,9 +62,13 @@ def doctor(
                 installed = [_problem(error)]
                 running = []
     installed += about_versions()
-    if test_notices:
-        installed += asyncio.run(check_receivers(Settings.from_env()))
-    _show(Output(as_json=options.as_json), by_severity([*installed, *running]))
+    tested = asyncio.run(check_receivers(Settings.from_env())) if test_notices else []
+    installed += tested
+    out = Output(as_json=options.as_json)
+    findings = [*installed, *running]
+    if not out.as_json:
+        findings = [it for it in joined(findings) if it.needs_attention or it in tested]
+    _show(out, by_severity(findings))
     if any(finding.severity is Severity.PROBLEM for finding in installed):
         raise Unhealthy("the installation has problems", hint="follow the steps listed above")
 
@@ -76,7 +80,7 @@ def _problem(error: AwaError) -> Finding:
 
 
 def _show(out: Output, findings: list[Finding]) -> None:
-    diagnosis = report(findings if out.as_json else joined(findings))
+    diagnosis = report(findings)
     findings = diagnosis["findings"]
     if out.as_json:
         completed = [finding.with_commands(in_same_database).json() for finding in findings]
@@ -84,7 +88,8 @@ def _show(out: Output, findings: list[Finding]) -> None:
         return
     for finding in findings:
         out.show(_lines(finding))
-    out.say(f"\n{diagnosis['summary']}.")
+    gap = "\n" if findings else ""
+    out.say(f"{gap}{diagnosis['summary']}.")
 
 
 def _lines(finding: Finding) -> Group:

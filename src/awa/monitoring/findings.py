@@ -56,6 +56,7 @@ class Finding:
     since: str | None = None  # when a rule came into force for the value, in ISO 8601
     search: str = ""  # the jobs that the next step changes
     _example_id: int | None = None  # a job that the text names, for the link of a notice
+    _is_routine: bool = False  # a note about a rule that holds nothing back, or needs nobody
     # The finding before `of` limited its commands. orjson leaves out names with an underscore.
     _original: Finding | None = field(default=None, repr=False, compare=False)
 
@@ -64,6 +65,13 @@ class Finding:
         """The identity of the finding within its database, which doesn't reveal the subject."""
         digest = sha256(self.subject.encode(errors="replace")).hexdigest()[:16]
         return f"{self.code}-{digest}" if self.subject else self.code
+
+    @property
+    def needs_attention(self) -> bool:
+        """Whether somebody has to act, or to know that jobs are held on purpose."""
+        if self.severity is Severity.NOTE:
+            return bool(self.next_step) and not self._is_routine
+        return self.severity is not Severity.OK
 
     def of(self, database: str | None) -> Finding:
         """Return the finding as one about this database of a fleet."""
@@ -81,14 +89,12 @@ class Finding:
     def json(self) -> dict[str, Any]:
         """Return the finding as the API shows it."""
         document = asdict(self)
-        del document["_original"], document["_example_id"]
+        del document["_original"], document["_example_id"], document["_is_routine"]
         return document
 
     def for_notice(self) -> dict[str, Any]:
         """Return the finding as a notice stores it."""
-        # That command contains the arguments of jobs, which don't belong in a notice.
-        command = "" if self.suggests("cron", "set") else self.command
-        return self.json() | {"job_id": self.job_id or self._example_id, "command": command}
+        return self.json() | {"job_id": self.job_id or self._example_id}
 
     def with_commands(self, rewrite: Callable[[str], str]) -> Finding:
         """Return the finding with each text rewritten that may suggest a command."""
@@ -125,9 +131,11 @@ def report(findings: list[Finding]) -> Diagnosis:
 
 def folded(findings: list[Finding]) -> list[Finding]:
     """Replace the end of each long series of similar findings by one that sums it up."""
-    series: dict[tuple[str, Severity, str | None], list[Finding]] = defaultdict(list)
+    series: dict[object, list[Finding]] = defaultdict(list)
     for finding in findings:
-        series[finding.code, finding.severity, finding.database].append(finding)
+        series[finding.code, finding.severity, finding.database, finding._is_routine].append(
+            finding
+        )
     listed = []
     for similar in series.values():
         rest = similar[SEPARATE_MAX:]
@@ -146,6 +154,7 @@ def _summed_up(rest: list[Finding]) -> Finding:
         first.next_step if is_same_step else "",
         page=first.page or "kinds",
         database=first.database,
+        _is_routine=first._is_routine,
     )
 
 

@@ -20,18 +20,21 @@ from awa.monitoring.figures.finished import FinishedCounts
 from awa.monitoring.findings import Finding, Severity, by_severity, report
 from awa.toolkit.fleet import Target, takes_target
 
+# Their commands and links would also change the healthy jobs of a database without the finding.
+_REPAIRED_BY_CHANGE: Final = (
+    "jobs_keep_failing",
+    "misplaced_jobs",
+    "unserved_queue",
+    "unknown_kind",
+)
 # These come from the application, which all databases have in common.
 _SHARED_CAUSES: Final = (
     "interrupted_jobs_may_hang",
     "jobs_failed",
     "jobs_keep_being_interrupted",
-    "jobs_keep_failing",
     "many_failures",
-    "unserved_queue",
-    "unknown_kind",
+    *_REPAIRED_BY_CHANGE,
 )
-# Their commands and links would also change the healthy jobs of a database without the finding.
-_REPAIRED_BY_CHANGE: Final = ("jobs_keep_failing", "unserved_queue", "unknown_kind")
 
 _up = Gauge(
     "awa_database_up", "1 while a database of the fleet responds", ["database"], across="database"

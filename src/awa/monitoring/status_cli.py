@@ -11,7 +11,7 @@ from awa.core.errors import AwaError
 from awa.core.settings import Settings
 from awa.core.units.formatting import format_span
 from awa.monitoring import fleet
-from awa.monitoring.findings import Severity
+from awa.monitoring.findings import Finding, Severity, in_numbers
 from awa.toolkit.cli.fleet import DATABASE_COLUMN, check_all_done
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Column, Output
@@ -27,13 +27,7 @@ _COLUMNS: Final = (
     Column("oldest", "OLDEST", right=True),
     Column("workers", "WORKERS", right=True),
 )
-_NAMED_CODES: Final = (
-    "breaker_open",
-    "flood",
-    "rule_active",
-    "dominating_tag",
-    "dominating_context",
-)
+_NAMED_CODES: Final = ("breaker_open", "flood", "dominating_tag", "dominating_context")
 _EMPTY: Final = dict.fromkeys(column.key for column in _COLUMNS)
 
 
@@ -78,12 +72,19 @@ def _show(out: Output, overview: Row, rows: list[Row], *first: Column) -> None:
             name = queue["queue"] + (f" in {database}" if database else "")
             out.literally(f"{name} ({queue['available'].words()} waiting) {queues.summary(queue)}.")
     findings = overview["diagnosis"]["findings"]
-    titles = (f"{finding.title}." for finding in findings if finding.code in _NAMED_CODES)
+    titles = (f"{finding.title}." for finding in findings if _holds_jobs_back(finding))
     out.warn(dict.fromkeys(titles))  # each title once, in order
     # The jobs of such a kind are scheduled, so no column counts them.
     out.warn(f"{crash.title}. {crash.detail}" for crash in findings if crash.code == "kind_crashes")
     if overview["diagnosis"]["severity"] != Severity.OK:
-        out.say(f"\n{overview['diagnosis']['summary']}. For details, run: awa doctor")
+        counts = in_numbers([finding for finding in findings if finding.needs_attention])
+        out.say(f"\n{counts}. For details, run: awa doctor")
+
+
+def _holds_jobs_back(finding: Finding) -> bool:
+    return finding.code in _NAMED_CODES or (
+        finding.code == "rule_active" and not finding._is_routine
+    )
 
 
 def _database_row(overview: Row) -> dict[str, Any]:

@@ -9,7 +9,7 @@ from awa.core.db.run import Connection
 EXAMINED_MAX_STEPS: Final = 1_000
 _REASONS: Final = {
     "held": "is held by a rule or an operation",
-    "no_worker": "has no worker for its kind in the queue {queue}",
+    "no_worker": "waits in the queue {queue} for a worker that can run it",
     "paused": "is in the paused queue {queue}",
     "failing": "has failed, and waits for its next attempt",
     "failed": "has failed or was cancelled",

@@ -194,6 +194,21 @@ SELECT j.id, j.kind, j.queue, j.state, j.priority, j.attempt, j.max_attempts, j.
  WHERE j.state NOT IN ('completed', 'failed', 'cancelled')
 
 
+-- name: waiting_children
+-- Returns the last children of the open steps of some workflows, if they wait and aren't workflows.
+-- index: workflow_steps primary key; the indexes of awa.open_steps and awa.find_job
+-- bound: max_rows children of each open step
+-- params: ids, max_rows
+SELECT step.workflow_id, j.kind, j.args::text AS args, j.metadata,
+       (SELECT entry.key FROM awa.workflow_steps entry WHERE entry.id = step.step_id) AS step
+  FROM awa.open_steps(%(ids)b::bigint[]) step
+ CROSS JOIN LATERAL (
+       SELECT generate_series(greatest(lower(ids), upper(ids) - %(max_rows)s), upper(ids) - 1)
+         FROM unnest(step.children) ids ORDER BY 1 DESC LIMIT %(max_rows)s) child(id)
+ CROSS JOIN awa.find_job(child.id) j
+ WHERE j.state IN ('available', 'scheduled', 'retryable') AND NOT j.metadata ? '_awa_workflow'
+
+
 -- name: dead_letters
 -- Returns the first dead letters that a retry of a workflow would leave failed.
 -- bound: as awa.dead_descendants

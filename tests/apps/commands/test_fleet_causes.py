@@ -27,6 +27,6 @@ def test_cause_has_the_jobs_of_all_databases_and_one_command(failing, bare):
 
 def test_doctor_reports_a_shared_cause_once(failing, bare):
     shown = bare("doctor").out
-    assert (shown.count("fail permanently"), shown.count("awa job list --state failed")) == (1, 1)
+    assert (shown.count("fail permanently"), shown.count("awa job list ")) == (1, 1)
     findings = bare("--json", "doctor").document["findings"]
     assert [one["database"] for one in findings if one["code"] == "jobs_failed"] == ["eu", "us"]

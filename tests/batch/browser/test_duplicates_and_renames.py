@@ -5,6 +5,7 @@ A step is a page that the operator fills in, or a command.
 """
 
 import asyncio
+import re
 import shlex
 
 import pytest
@@ -73,8 +74,9 @@ async def test_command_line_removes_duplicates(site: Site, awa) -> None:
 async def test_command_line_repairs_a_renamed_kind_as_the_doctor_advises(site: Site, awa) -> None:
     await plant_renamed_task(site)
     report = await asyncio.to_thread(awa, "doctor")
-    (advice,) = [line for line in report.out.splitlines() if "NEW_KIND" in line]
-    words = shlex.split(advice.partition("awa ")[2].replace("NEW_KIND", "send_invoice"))
+    assert "awa bulk set-kind" in " ".join(report.out.split())
+    (kind,) = re.findall(r"No worker knows this kind: (\S+)", report.out)
+    words = ["bulk", "set-kind", f"kind:{kind}", "--to", "send_invoice"]
     assert (await asyncio.to_thread(awa, *words, "--yes", "--watch")).code == 0
     await count_reaches(site, 3, state="completed", kind="send_invoice")
 

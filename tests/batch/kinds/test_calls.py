@@ -14,12 +14,12 @@ import pytest
 
 import awa
 from awa.batch.kinds import calls
-from awa.batch.kinds.argument_mismatches import CallForm, misfits_of_call
 from awa.batch.preview.outline import outline
 from awa.batch.preview.preview import preview
 from awa.core.engine.inserting.task_keys import publish_keys
 from awa.core.query.redaction.masking import DEFAULT_MASK, masking
 from awa.core.query.searching import search
+from awa.core.tasks.mismatches import CallForm, misfits_of_call
 from awa.core.tasks.parameters import parameters_of
 from awa.core.tasks.task import Tasks
 from tests.batch.kit import add_jobs

@@ -136,7 +136,7 @@ def test_doctor_names_roles_that_may_create_functions(
     assert "open_schema" not in awa("--json", "doctor").out
     with psycopg.connect(database_url) as conn:
         conn.execute(f"GRANT CREATE ON SCHEMA public TO {role}")
-    assert f"REVOKE CREATE ON SCHEMA public FROM {role}'" in awa("--json", "doctor").out
+    assert f"Roles: {role}." in awa("--json", "doctor").out
 
 
 async def test_bounded_read_restores_the_search_path_of_its_caller(world: World) -> None:

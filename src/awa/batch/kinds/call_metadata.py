@@ -5,10 +5,10 @@ An edit doesn't change the metadata. Any program can write it, so it may have an
 
 from typing import Any
 
-from awa.batch.kinds.argument_mismatches import CallForm, Path
 from awa.core.arguments.celery_types import with_types
 from awa.core.errors import ValidationError
 from awa.core.json import loads
+from awa.core.tasks.mismatches import CallForm, Path
 
 
 def fits_types(args: Any, form: CallForm) -> bool:

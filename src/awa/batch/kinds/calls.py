@@ -12,7 +12,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
-from awa.batch.kinds.argument_mismatches import (
+from awa.batch.kinds.call_metadata import details_at, fits_types, overridden_names, types_at
+from awa.core.django_calls import ARGUMENT_FIELDS, OPTION_FIELDS, is_django_call
+from awa.core.errors import nearest
+from awa.core.json import loads
+from awa.core.query.redaction.masking import hidden_in_output
+from awa.core.query.searching import search_text
+from awa.core.tasks.mismatches import (
     HARMLESS,
     ArgumentMismatch,
     CallForm,
@@ -20,12 +26,6 @@ from awa.batch.kinds.argument_mismatches import (
     misfits_of_call,
     names_at,
 )
-from awa.batch.kinds.call_metadata import details_at, fits_types, overridden_names, types_at
-from awa.core.django_calls import ARGUMENT_FIELDS, OPTION_FIELDS, is_django_call
-from awa.core.errors import nearest
-from awa.core.json import loads
-from awa.core.query.redaction.masking import hidden_in_output
-from awa.core.query.searching import search_text
 from awa.core.tasks.parameters import Accepted
 from awa.core.units.formatting import quantity
 

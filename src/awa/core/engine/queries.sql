@@ -17,9 +17,7 @@ SELECT set_config('statement_timeout', %(statement_ms)s::text, true),
 -- Returns the sessions of other programs that hold advisory locks of Awa.
 -- bound: the bound of awa.foreign_locks; returns five
 SELECT f.pid, a.usename AS role, a.application_name AS application,
-       array_agg(DISTINCT f.class) AS classes,
-       coalesce('SELECT pg_terminate_backend(' || f.pid::text || ')',
-                'TABLE pg_prepared_xacts') AS remedy
+       array_agg(DISTINCT f.class) AS classes
   FROM awa.foreign_locks() f LEFT JOIN pg_stat_activity a ON a.pid = f.pid
  GROUP BY 1, 2, 3 ORDER BY max(f.class) DESC, 1 LIMIT 5
 

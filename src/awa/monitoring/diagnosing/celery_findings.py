@@ -58,7 +58,7 @@ def about_chords(chords: list[Row]) -> Iterator[Finding]:
                 f"The Celery chord {group} waits for cancelled jobs",
                 f"Its body doesn't run without the jobs {some(ids)}.",
                 "Retry these jobs. To fail the chord instead, revoke its task in Celery.",
-                str(Command.of("job", "retry", ids[0])),
+                str(Command.of("job", "show", ids[0])),
                 job_id=int(ids[0]),
                 subject=group,
             )

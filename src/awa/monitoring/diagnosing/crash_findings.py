@@ -9,7 +9,6 @@ from awa.core.db import run
 from awa.core.db.reading import Query
 from awa.core.db.run import Connection, Row
 from awa.core.engine.working.crash_limits import hold_s
-from awa.core.query.searching.search_words import word
 from awa.core.units.formatting import format_span, quantity
 from awa.monitoring.findings import Finding, Severity, some
 
@@ -134,7 +133,7 @@ def _culprits(jobs: list[Row]) -> Iterator[Finding]:
                 f"More jobs of the kind {kind} killed their worker",
                 f"Awa stopped {quantity(len(further), 'more job')} permanently: {some(further)}.",
                 next_step,
-                f"awa job list {quote(word('kind', kind) + ' state:failed error:killed')}",
+                f"awa job list id:{','.join(further)}",
                 subject=f"kind:{kind}",
                 job_id=int(further[0]),
                 kind=kind,

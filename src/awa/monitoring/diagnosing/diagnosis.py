@@ -11,7 +11,7 @@ from typing import Any, Final
 from awa import queues, rules, workflows
 from awa.core.db.reading import Query, bounded, clock_query, first, only, run_queries
 from awa.core.db.run import Connection, Row
-from awa.core.engine.maintaining import locks, maintenance_tasks, standbys, stranded
+from awa.core.engine.maintaining import locks, maintenance_tasks, overdue, standbys, stranded
 from awa.core.engine.observing import statistics
 from awa.core.engine.working import runtimes
 from awa.core.units.formatting import format_span, quantity, total
@@ -31,12 +31,12 @@ from awa.monitoring.diagnosing import (
 )
 from awa.monitoring.diagnosing.celery_findings import about_celery, about_chords
 from awa.monitoring.diagnosing.operation_findings import about_operations
-from awa.monitoring.diagnosing.process_findings import about_processes
+from awa.monitoring.diagnosing.process_findings import about_processes, process_name
 from awa.monitoring.diagnosing.release_findings import about_releases
 from awa.monitoring.diagnosing.rule_findings import about_declarations, about_rules, about_values
 from awa.monitoring.diagnosing.workflow_findings import about_workflows
 from awa.monitoring.findings import NAMES_MAX, Finding, Severity, by_severity, some
-from awa.toolkit.hints import PSQL, RUN_WORKER
+from awa.toolkit.hints import RUN_WORKER
 
 # Thresholds of the findings. Two more are shared with other pages: `statistics.STALE_S` for
 # statistics and half of AWA_RUNTIME_STALE_S for heartbeats.
@@ -144,7 +144,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
         "standby": standbys.wait_query(),
         "ring": Query("monitoring/ring", {}, only),
         "is_ring_late": Query("monitoring/is_ring_late", {}, bool),
-        "overdue": space_findings.overdue_query(),
+        "overdue": overdue.query(),
         "retention": retention_findings.query(),
         "transaction": Query("monitoring/oldest_transaction", {}, first),
     }
@@ -157,7 +157,6 @@ def _by_queue(rows: list[Row]) -> dict[str, Row]:
 def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list[Finding]:
     """Return the findings for these facts and per-queue backlogs, the most severe first."""
     backlogs = {name: backlog for name, backlog in waiting.items() if backlog.total.jobs}
-    responding = [row for row in facts["trouble"] if not row["stale"]]
     found = [
         *map(_foreign_lock, facts["locks"]),
         *_maintenance(facts),
@@ -171,16 +170,9 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
         *about_releases(facts["releases"]),
         *about_values(facts["rule_values"]),
         *_stranded(facts["stranded"]),
-        *about_processes(responding),
-        *_blocked(
-            [
-                row
-                for row in responding
-                if row["blocked_s"] and row["blocked_by"] != runtimes.STALLED_LOG
-            ]
-        ),
+        *about_processes([row for row in facts["trouble"] if not row["stale"]]),
         *queue_findings.about_queues(facts, backlogs),
-        *queue_findings.about_unknown_kinds(queue_findings.unknown_kinds(facts), facts["now"]),
+        *queue_findings.about_kinds(facts),
         *flood_findings.about_tags(facts["tags"], facts["rules"]),
         *about_operations(facts),
         *about_rules(facts["troubled_rules"]),
@@ -208,7 +200,6 @@ def _foreign_lock(holder: Row) -> Finding:
         "Another program holds locks of Awa",
         locks.describe(holder),
         "End its session, and change the program to use other keys.",
-        f'{PSQL} -c "{holder["remedy"]}"',
         subject=str(holder["pid"] or ""),
     )
 
@@ -268,7 +259,7 @@ def _runtimes(facts: Mapping[str, Any], backlogs: queue_findings.Backlogs) -> It
         )
     if stale:
         silent = [
-            f"{_process(row)} for {format_span(row['silent_s'])}"
+            f"{process_name(row)} for {format_span(row['silent_s'])}"
             for row in facts["trouble"]
             if row["stale"]
         ]
@@ -330,29 +321,6 @@ def _stranded(rows: list[Row]) -> Iterator[Finding]:
             )
 
 
-def _blocked(workers: list[Row]) -> Iterator[Finding]:
-    """Report handlers that block the event loop."""
-    if workers:
-        longest = sorted(workers, key=lambda row: -row["blocked_s"])
-        blocks = [
-            f"{row['blocked_by']} for {format_span(row['blocked_s'])} in {_process(row)}"
-            for row in longest
-        ]
-        yield Finding(
-            "blocked_event_loop",
-            Severity.WARNING,
-            f"Handlers block the event loop of {quantity(len(workers), 'worker')}",
-            f"Other jobs of the worker can't run meanwhile. In the last "
-            f"{format_span(runtimes.BLOCKED_WINDOW_S)}: {some(blocks)}.",
-            "Define the handler with def instead of async def, or call asyncio.to_thread.",
-            page="runtimes",
-        )
-
-
-def _process(row: Row) -> str:
-    return f"{row['host']}, process {row['pid']}"
-
-
 def _receivers(failing: list[Row]) -> Iterator[Finding]:
     for row in failing:
         yield Finding(
@@ -402,7 +370,6 @@ def _transaction(oldest: Row | None) -> Iterator[Finding]:
         f"Database process {oldest['pid']} ({session or 'no name'}) keeps PostgreSQL from "
         "removing dead rows and Awa from freeing space.",
         "End it if it isn't needed.",
-        f'{PSQL} -c "SELECT pg_terminate_backend({oldest["pid"]})"',
     )
 
 

@@ -27,11 +27,7 @@ LOST_MAX_ROWS: Final = 1_000
 NOT_FOR_BREAKERS: Final = ("TerminalError", "RuntimeLost", "ProcessDied", "WorkerLostError")
 # Rare queues and kinds share their statistics, in a row without a name.
 _RARE: Final = "the less busy queues"
-_NO_ERRORS: Final = (
-    "No job is failed or in a backoff now, so the cause may be over, unless the retries wait in a "
-    "backlog. If the jobs have asked to be repeated because of a service's quota, give the queue a "
-    "rate limit."
-)
+_NO_ERRORS: Final = "No job is failed or in a backoff, so the cause may be over."
 
 
 def queries() -> dict[str, Query[Any]]:
@@ -64,6 +60,7 @@ def about_failures(facts: Mapping[str, Any]) -> Iterator[Finding]:
 def _failed(kinds: list[Row], active: list[Row]) -> Iterator[Finding]:
     """Report each kind by itself, so that one that often fails can't hide the next."""
     window = format_span(FAILED_WINDOW_S)
+    recent = f"state:failed failed:<{FAILED_WINDOW_S // 60}m"
     by_kind = {row["kind"]: row for row in kinds}
     for row in _workflows_first(kinds):
         children = [other["kind"] for other in kinds if other["workflow_kind"] == row["kind"]]
@@ -83,8 +80,7 @@ def _failed(kinds: list[Row], active: list[Row]) -> Iterator[Finding]:
         fits_breaker = row["used_all_attempts"] and row["error"] not in NOT_FOR_BREAKERS
         why_hint = _why("kind", row["kind"])
         workflow_kind = row["kind"] if children else row["workflow_kind"]
-        kind_term = word("kind", workflow_kind or row["kind"])
-        search = f"{kind_term} state:failed failed:<{FAILED_WINDOW_S // 60}m"
+        search = f"{word('kind', workflow_kind or row['kind'])} {recent}"
         to_retry = by_kind.get(workflow_kind, row)
         # Beyond the limit, there may be copied workflows that weren't counted.
         if to_retry["copied"] or (at_least and row["has_rerun_from_step"]):
@@ -96,7 +92,7 @@ def _failed(kinds: list[Row], active: list[Row]) -> Iterator[Finding]:
             f"In the last {window}: {at_least}{quantity(row['jobs'])}. The latest is job "
             f"{row['job_id']}{error}.{halt if row['halts_key'] else ''}{detail}",
             _retry_advice(retried, to_retry) + why_hint,
-            f"awa job list --state failed --kind={quote(row['kind'])}",
+            str(Command.of("job", "list", f"{word('kind', row['kind'])} {recent}")),
             queues=tuple(row["queues"][:NAMES_MAX]),
             subject=row["kind"],
             kind=row["kind"],
@@ -175,7 +171,7 @@ def _attempts(queue: str, share: str, facts: Mapping[str, Any]) -> Finding:
     has_errors = counts["failed"] or any(row["queue"] == queue for row in facts["retried"])
     verb, ended = ("fail", "Failed") if has_errors else ("are repeated", "Not completed")
     detail = f"{ended} in the last {format_span(FAILURE_WINDOW_S)}: {share}."
-    next_step = "Read the errors, and consider pausing the queue until their cause is fixed."
+    next_step = "Read the errors."
     next_step += _why("queue", queue)
     state = "retryable" if counts["retried"] > counts["failed"] else "failed"
     command = f"awa job list --state {state}"

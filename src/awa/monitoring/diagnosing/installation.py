@@ -130,7 +130,6 @@ def _row_security(hidden: list[Row]) -> Finding:
         f"Row-level security hides {hidden_rows.describe(hidden)}",
         "Workers, commands and the console can't start with such a role.",
         "As their owner, turn it off in the schema awa.",
-        f"{PSQL} -c {shlex.quote(hidden_rows.remedy())}",
     )
 
 
@@ -186,8 +185,6 @@ def _session(server: Row, *, is_slow: bool) -> Iterator[Finding]:
             "default_transaction_read_only is on, so jobs can't be enqueued or run. Some providers "
             "set it when the disk is full.",
             "Remove the cause, or change the setting of the role.",
-            f'{PSQL} -c "SET default_transaction_read_only = off" '
-            '-c "ALTER ROLE CURRENT_USER SET default_transaction_read_only = off"',
         )
     if server["encoding"] != "UTF8":
         yield Finding(
@@ -196,7 +193,6 @@ def _session(server: Row, *, is_slow: bool) -> Iterator[Finding]:
             f"The encoding of the database is {server['encoding']}",
             "Characters that it lacks can't be stored in metadata, tags, progress or errors.",
             "Use a database with the encoding UTF8.",
-            "createdb --encoding=UTF8 --template=template0 NAME",
         )
     if server["hides_warnings"]:
         yield Finding(
@@ -216,24 +212,20 @@ def _session(server: Row, *, is_slow: bool) -> Iterator[Finding]:
             "Each statement needs three round trips",
             "Awa needs READ COMMITTED, default_transaction_isolation is higher, and a connection "
             "pooler keeps Awa from changing it for the session.",
-            "Set the default of Awa's role, and reconnect the pooler.",
-            f"{PSQL} -c "
-            "\"ALTER ROLE CURRENT_USER SET default_transaction_isolation = 'read committed'\"",
+            "Give Awa a role of its own with READ COMMITTED, and reconnect the pooler.",
         )
 
 
 def _open_schemas(schemas: list[Row]) -> Iterator[Finding]:
     for row in schemas:
         if row["roles"]:
-            revoke = f"REVOKE CREATE ON SCHEMA {row['schema']} FROM {', '.join(row['roles'])}"
             yield Finding(
                 "open_schema",
                 Severity.WARNING,
                 f"Other roles may create functions in the schema {row['schema']}",
                 f"Roles: {some(row['roles'])}. A connection with this schema in its search_path "
                 "may run their functions instead of built-in ones, with its own rights.",
-                "Revoke the right unless you trust these roles.",
-                f"{PSQL} -c {shlex.quote(revoke)}",
+                "Revoke CREATE on the schema, unless you trust these roles.",
                 subject=row["schema"],
             )
 

@@ -14,6 +14,7 @@ from awa.monitoring.findings import NAMES_MAX, Finding, Severity
 # One rolling deploy can interrupt a job twice, if an old worker takes it over.
 MANY_INTERRUPTIONS: Final = 3
 FOUND_MAX_JOBS: Final = 1_000
+LISTED_MAX_JOBS: Final = 50
 READ_MAX_EVENTS: Final = 20
 EVENTS_WINDOW_S: Final = 86_400
 
@@ -58,15 +59,16 @@ def _about_kind(kind: str, jobs: list[Row]) -> Finding:
             "went behind the waiting jobs."
         )
     may_hang = any(job["goes_last"] for job in jobs)
-    # A job that has only snoozed doesn't count as interrupted.
-    selected = "is:interrupted" if worst["interruptions"] else f"id:{worst['job_id']}"
+    # No term counts interruptions.
+    ids = ",".join(str(job["job_id"]) for job in frequent or [worst])
+    search = f"id:{ids}" if len(frequent) <= LISTED_MAX_JOBS else "is:interrupted"
     return Finding(
         code,
         Severity.WARNING,
         title,
         detail,
         f"{_IF_LONG} {_IF_HUNG}" if may_hang else _IF_LONG,
-        str(Command.of("job", "list", f"{word('kind', kind)} {selected}")),
+        str(Command.of("job", "list", f"{word('kind', kind)} {search}")),
         queues=tuple(sorted({job["queue"] for job in jobs})[:NAMES_MAX]),
         subject=kind,
         kind=kind,

@@ -1,7 +1,9 @@
 """Findings about operations and rules that need an operator's attention."""
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from typing import Any, Final
 
 from awa import batch
@@ -45,66 +47,56 @@ def _rules(rules: list[Row], now: datetime) -> Iterator[Finding]:
     """Report each active rule, and each operation that holds jobs."""
     for rule in rules:
         age_s = (now - rule["created_at"]).total_seconds()
-        age = format_span(age_s)
         reason = f" with the reason “{rule['reason']}”" if rule["reason"] else ""
-        bound = "" if rule["held_is_exact"] else "at least "
+        when = f"{format_span(age_s)} ago{reason}"
+        jobs = ("" if rule["held_is_exact"] else "at least ") + quantity(rule["held"])
         if rule["is_operation"]:
-            yield Finding(
-                "rule_active",
-                Severity.NOTE,
-                f"A bulk operation holds {bound}{quantity(rule['held'])}",
-                f"{rule['created_by']} submitted it {age} ago{reason}.",
-                "The jobs can start when it has reached them or has ended.",
-                f"awa bulk show {rule['id']}",
-                page="operations",
-                subject=str(rule["id"]),
-            )
+            title = f"A bulk operation holds {jobs}"
+            detail = f"{rule['created_by']} submitted it {when}."
+            step = "The jobs can start when it has reached them or has ended."
+            yield replace(_about(rule, "rule_active", title, detail, step), severity=Severity.NOTE)
             continue
-        held = f" It holds {bound}{quantity(rule['held'])}." if rule["held"] else ""
-        is_permanent = rule["action"] in ("breaker", "fair")
+        held = f" It holds {jobs}." if rule["held"] else ""
         left_s = rule["expires_at"] and (rule["expires_at"] - now).total_seconds()
         expiry = "never expires" if left_s is None else f"expires in {format_span(max(left_s, 0))}"
-        yield Finding(
+        detail = f"{rule['created_by']} created it {when}.{held} It {expiry}."
+        is_policy = _is_policy(rule)
+        end = "" if is_policy else str(Command.of("rule", "end", rule["id"]))
+        finding = partial(Finding, page="rules", subject=str(rule["id"]), rule_id=str(rule["id"]))
+        yield finding(
             "rule_active",
             Severity.NOTE,
             f"Rule in force: {rule['description']}",
-            f"{rule['created_by']} created it {age} ago{reason}.{held} It {expiry}.",
-            "" if is_permanent else "End it when it is no longer needed.",
-            "" if is_permanent else str(Command.of("rule", "end", rule["id"])),
-            page="rules",
-            subject=str(rule["id"]),
-            rule_id=str(rule["id"]),
+            detail,
+            "" if is_policy else "End it when it is no longer needed.",
+            end,
+            _is_routine=not rule["held"] and (is_policy or rule["action"] != "cancel"),
         )
         if rule["action"] == "hold" and left_s is not None and left_s <= EXPIRING_S:
-            yield Finding(
+            yield finding(
                 "hold_expiring",
                 Severity.WARNING,
                 f"A hold is about to expire: {rule['description']}",
                 f"It {expiry}, and its jobs can then start.{held}",
                 "Extend it if the cause isn't fixed yet.",
                 str(Command.of("rule", "change", rule["id"], "--for", "2h")),
-                page="rules",
-                subject=str(rule["id"]),
-                rule_id=str(rule["id"]),
             )
-        elif age_s >= OLD_RULE_S and _is_temporary(rule):
-            yield Finding(
-                "rule_old",
-                Severity.WARNING,
-                f"A rule has been in force for more than a day: {rule['description']}",
-                f"{rule['created_by']} created it {age} ago{reason}.{held} It {expiry}.",
-                "End it if it is no longer needed. If it is permanent, declare it in code instead.",
-                str(Command.of("rule", "end", rule["id"])),
-                page="rules",
-                subject=str(rule["id"]),
-                rule_id=str(rule["id"]),
-            )
+        elif age_s >= OLD_RULE_S and rule["action"] in ("hold", "limit") and not is_policy:
+            title = f"A rule has been in force for more than a day: {rule['description']}"
+            step = "End it if it is no longer needed. If it is permanent, declare it in code."
+            yield finding("rule_old", Severity.WARNING, title, detail, step, end)
 
 
-def _is_temporary(rule: Row) -> bool:
-    """Return whether a rule looks like the response to an incident, which somebody must end."""
-    is_policy = rule["name"] is not None or "per" in rule["spec"]
-    return rule["action"] in ("hold", "limit") and not is_policy
+def _is_policy(rule: Row) -> bool:
+    """Return whether a rule is declared or meant to stay, unlike a response to an incident."""
+    return bool(rule["name"]) or "per" in rule["spec"] or rule["action"] in ("breaker", "fair")
+
+
+def _about(operation: Row, code: str, title: str, detail: str, step: str) -> Finding:
+    """Return a warning about one operation."""
+    subject = str(operation["id"])
+    warning = partial(Finding, code, Severity.WARNING, page="operations", subject=subject)
+    return warning(title, detail, step, f"awa bulk show {subject}")
 
 
 def _webhook(notice: Mapping[str, Any] | None) -> Iterator[Finding]:
@@ -122,54 +114,30 @@ def _gates(operations: list[Row]) -> Iterator[Finding]:
     """Report each request for an approval, and each trial that has failed, stalls or is paused."""
     for row in operations:
         if request := row["state"] == "pending" and batch.approval_in_words(row["approval"]):
-            yield Finding(
-                "approval_requested",
-                Severity.WARNING,
-                f"An operation waits for an approval: {row['op_kind']}",
-                request,
-                "Approve or reject it.",
-                str(Command.of("bulk", "approve", row["id"])),
-                page="operations",
-                subject=str(row["id"]),
-            )
-        elif row["state"] == "paused" and row["trial"]["state"] != "failed":
-            yield Finding(
-                "trial_paused",
-                Severity.WARNING,
-                f"An operation was paused during its trial: {row['op_kind']}",
-                batch.trial_in_words(row["trial"]),
-                "Stop or resume it.",
-                f"awa bulk show {row['id']}",
-                page="operations",
-                subject=str(row["id"]),
-            )
+            title = f"An operation waits for an approval: {row['op_kind']}"
+            yield _about(row, "approval_requested", title, request, "Approve or reject it.")
+            continue
+        step = "Stop or resume it."
+        if row["trial"]["state"] == "failed":
+            code, title = "trial_failed", "The trial of an operation has failed"
+        elif row["state"] == "paused":
+            code, title = "trial_paused", "An operation was paused during its trial"
         else:
-            has_failed = row["trial"]["state"] == "failed"
-            yield Finding(
-                "trial_failed" if has_failed else "trial_stalled",
-                Severity.WARNING,
-                f"The trial of an operation {'has failed' if has_failed else 'has no result'}: "
-                f"{row['op_kind']}",
-                batch.trial_in_words(row["trial"]),
-                "Stop or resume it." if has_failed else "Get its jobs to run, or stop it.",
-                f"awa bulk show {row['id']}",
-                page="operations",
-                subject=str(row["id"]),
-            )
+            code, title = "trial_stalled", "The trial of an operation has no result"
+            step = "Get its jobs to run, or stop it."
+        detail = batch.trial_in_words(row["trial"])
+        yield _about(row, code, f"{title}: {row['op_kind']}", detail, step)
 
 
 def _stalled_holds(operations: list[Row]) -> Iterator[Finding]:
     for row in operations:
-        yield Finding(
+        yield _about(
+            row,
             "hold_stalled",
-            Severity.WARNING,
             f"An operation holds its jobs, but stands still: {row['op_kind']}",
             f"It is {row['state']}, and has taken no step for {format_span(row['idle_s'])}. The "
             "jobs that it has yet to change can't start.",
             "See why it waits, and let it continue. Stopping it releases the jobs unchanged.",
-            f"awa bulk show {row['id']}",
-            page="operations",
-            subject=str(row["id"]),
         )
 
 

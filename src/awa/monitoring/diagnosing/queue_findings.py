@@ -1,5 +1,6 @@
 """Findings about queues and kinds: which jobs are delayed, and why."""
 
+import json
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from datetime import datetime
@@ -7,13 +8,14 @@ from functools import partial
 from typing import Any, Final
 
 from awa import queues
+from awa.core.checks import QUEUE_DEFAULT
 from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.query.searching.filter_arguments import bulk_command
 from awa.core.query.searching.search_text import write
 from awa.core.units.formatting import format_span
-from awa.monitoring.diagnosing import flood_findings, stall_findings
+from awa.monitoring.diagnosing import argument_findings, flood_findings, stall_findings
 from awa.monitoring.findings import NAMES_MAX, Finding, Severity, some
 from awa.rules import described_states
 from awa.toolkit.hints import RUN_WORKER
@@ -28,6 +30,7 @@ RETURNED_MAX_QUEUES: Final = 10
 RETURNED_MAX_JOBS: Final = 5_000
 
 Backlogs = Mapping[str, queues.Backlog]
+Outlooks = Mapping[str, queues.Outlook]
 
 
 def about_queues(facts: Mapping[str, Any], backlogs: Backlogs) -> Iterator[Finding]:
@@ -78,6 +81,9 @@ def _delay(name: str, backlog: queues.Backlog, facts: Mapping[str, Any]) -> Find
             str(Command.of("queue", "resume").plus_name(name)),
         )
     if outlook["obstacle"] == "no_worker":
+        misplaced = {row["kind"] for row in facts["misplaced"] if row["queue"] == name}
+        if misplaced and all(lane["kind"] in misplaced for lane in backlog.lanes):
+            return None  # a worker for this queue would run them outside their own queues
         if kinds := [row["kind"] for row in outlook["passed_kinds"]]:
             waiting += f" The workers that serve all queues don't know its kinds: {some(kinds)}."
         unserved = finding(
@@ -146,12 +152,34 @@ async def sample_backlogs(conn: Connection, facts: Mapping[str, Any], backlogs: 
     """Return the facts that require reading the jobs of delayed queues and of rules."""
     waiting = {name: backlog for name, backlog in backlogs.items() if backlog.total.jobs}
     outlooks = await queues.outlooks(conn, waiting)
+    returned = await _returned_in_backlogs(conn, facts["now"], backlogs)
+    unknown = [*facts["unknown_kinds"], *returned, *_passed(outlooks, returned, facts["now"])]
     return {
         "outlooks": outlooks,
         "rule_values": await described_states(conn, facts["rule_values"]),
         "tags": await flood_findings.dominating_tags(conn, outlooks),
-        "returned": await _returned_in_backlogs(conn, facts["now"], backlogs),
+        "unknown": unknown,
+        "examples": await argument_findings.examples(conn, unknown),
+        "misplaced": await _misplaced(conn, unknown, outlooks, backlogs),
     }
+
+
+async def _misplaced(
+    conn: Connection, unknown: list[Row], outlooks: Outlooks, backlogs: Backlogs
+) -> list[Row]:
+    """Return the jobs that nobody runs in the default queue, if their task has another `home`.
+
+    Jobs in other queues are left out, because their producers have chosen those.
+    """
+    rows = [row for row in unknown if row["queue"] == QUEUE_DEFAULT and not row["knowing"]]
+    if (outlook := outlooks.get(QUEUE_DEFAULT)) and outlook["obstacle"] == "no_worker":
+        lanes = backlogs[QUEUE_DEFAULT].lanes
+        rows = [lane | {"queue": QUEUE_DEFAULT, "since": lane["oldest"]} for lane in lanes] or rows
+    kinds = [row["kind"] for row in rows if not row.get("argument")]
+    tasks = await run.tuples(conn, "diagnosing/task_options", {"kinds": kinds}) if kinds else []
+    homes = {kind: json.loads(options).get("queue", QUEUE_DEFAULT) for kind, options in tasks}
+    rows = [row | {"home": homes.get(row["kind"], QUEUE_DEFAULT)} for row in rows]
+    return [row for row in rows if row["home"] != QUEUE_DEFAULT]
 
 
 async def _returned_in_backlogs(conn: Connection, now: datetime, backlogs: Backlogs) -> list[Row]:
@@ -166,41 +194,46 @@ def _pause(row: Row) -> str:
     return f"Queue {row['queue']} was paused{by}: “{row['paused_reason']}”."
 
 
-def unknown_kinds(facts: Mapping[str, Any]) -> list[Row]:
-    """Return by queue and kind the jobs that workers return or pass because they don't know it."""
-    now = facts["now"]
-    in_backlogs = {(row["queue"], row["kind"]) for row in facts["returned"]}
-    passed = [
+def _passed(outlooks: Outlooks, returned: list[Row], now: datetime) -> list[Row]:
+    """Return by queue and kind the jobs that workers pass, except for the `returned` kinds."""
+    in_backlogs = {(row["queue"], row["kind"]) for row in returned}
+    return [
         row
         | {"queue": name, "workers": outlook["workers"], "knowing": 0, "since": row["since"] or now}
-        for name, outlook in facts["outlooks"].items()
+        for name, outlook in outlooks.items()
         for row in outlook["passed_kinds"]
         if outlook["workers"] and (name, row["kind"]) not in in_backlogs
     ]
-    return [*facts["unknown_kinds"], *facts["returned"], *passed]
 
 
-def about_unknown_kinds(returned: list[Row], now: datetime) -> Iterator[Finding]:
-    """Report each kind among the rows of `unknown_kinds`."""
-    for kind in sorted({row["kind"] for row in returned}):
-        rows = [row for row in returned if row["kind"] == kind]
+def about_kinds(facts: Mapping[str, Any]) -> Iterator[Finding]:
+    """Report each kind whose jobs are misplaced, or that workers return or pass."""
+    now = facts["now"]
+    for kind in sorted({row["kind"] for row in (*facts["unknown"], *facts["misplaced"])}):
+        rows = [row for row in facts["unknown"] if row["kind"] == kind]
+        if misplaced := [row for row in facts["misplaced"] if row["kind"] == kind]:
+            rows = [row for row in rows if row["queue"] != QUEUE_DEFAULT]
+            home = misplaced[0]["home"]
+            yield _about_kind(
+                "misplaced_jobs",
+                f"Jobs of the kind {kind} wait in default, but their task's queue is {home}",
+                misplaced,
+                now,
+                "A producer without the task uses default until the task's first worker starts.",
+                command=str(bulk_command("move", _waiting_in(misplaced)).plus_option("--to", home)),
+            )
         if waiting := [row for row in rows if row.get("argument")]:
-            yield _unknown_argument(kind, waiting, now)
-        elif unknown := [row for row in rows if not row["knowing"]]:
-            job_filter = _waiting_in(kind, unknown)
-            yield Finding(
+            yield _unknown_argument(kind, waiting, facts)
+            continue
+        if unknown := [row for row in rows if not row["knowing"]]:
+            yield _about_kind(
                 "unknown_kind",
-                _after_a_deploy(max((now - row["since"]).total_seconds() for row in unknown)),
                 f"No worker knows this kind: {kind}",
-                f"Waiting jobs: {_returned(unknown, now)}.",
+                unknown,
+                now,
                 "Start a worker of the version that has the task. If the task was renamed, give "
-                "the jobs its new name. The jobs wait and lose no attempts.",
-                str(bulk_command("set-kind", job_filter, "--to", "NEW_KIND")),
-                search=write(job_filter),
-                page="kinds",
-                subject=kind,
-                kind=kind,
-                queues=tuple(sorted({row["queue"] for row in unknown})[:NAMES_MAX]),
+                "the jobs its new name with `awa bulk set-kind`. They lose no attempts meanwhile.",
+                search=write(_waiting_in(unknown)),
             )
         if partly := [row for row in rows if 0 < row["knowing"] < row["workers"]]:
             yield Finding(
@@ -215,31 +248,43 @@ def about_unknown_kinds(returned: list[Row], now: datetime) -> Iterator[Finding]
             )
 
 
-def _unknown_argument(kind: str, rows: list[Row], now: datetime) -> Finding:
+def _unknown_argument(kind: str, rows: list[Row], facts: Mapping[str, Any]) -> Finding:
     argument = rows[0]["argument"]
     rows = [row for row in rows if row["argument"] == argument]
-    edit = bulk_command("edit-args", _waiting_in(kind, rows))
-    return Finding(
+    finding = _about_kind(
         "unknown_kind",
-        _after_a_deploy(max((now - row["since"]).total_seconds() for row in rows)),
         f"Jobs of the kind {kind} wait for a worker that knows their argument {argument}",
+        rows,
+        facts["now"],
+        "The jobs lose no attempts, and start once a worker accepts their arguments.",
+    )
+    if example := facts["examples"].get((kind, argument)):
+        return argument_findings.with_example(finding, example, _waiting_in(rows))
+    return finding
+
+
+def _about_kind(
+    code: str, title: str, rows: list[Row], now: datetime, next_step: str, **more: Any
+) -> Finding:
+    return Finding(
+        code,
+        _after_a_deploy(max((now - row["since"]).total_seconds() for row in rows)),
+        title,
         f"Waiting jobs: {_returned(rows, now)}.",
-        "Start a worker of the version that has the parameter. If the parameter was removed, "
-        'remove the argument from the jobs, or give the task unknown_args="warn". The jobs wait '
-        "and lose no attempts.",
-        str(edit.plus_option("--remove", argument)),
+        next_step,
         page="kinds",
-        subject=kind,
-        kind=kind,
+        subject=rows[0]["kind"],
+        kind=rows[0]["kind"],
         queues=tuple(sorted({row["queue"] for row in rows})[:NAMES_MAX]),
+        **more,
     )
 
 
-def _waiting_in(kind: str, rows: list[Row]) -> Row:
+def _waiting_in(rows: list[Row]) -> Row:
     """Return the filter for the waiting jobs of a kind. Workers of other queues may know it."""
     names = sorted({row["queue"] for row in rows})
     place = {"queue": names[0]} if len(names) == 1 else {"queues": names}
-    return {"kind": kind, **place, "states": ["available", "retryable", "scheduled"]}
+    return {"kind": rows[0]["kind"], **place, "states": ["available", "retryable", "scheduled"]}
 
 
 def _returned(returned: list[Row], now: datetime) -> str:

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 
-from awa.core.command import Command
 from awa.core.db.run import Row
 from awa.core.units.formatting import quantity
 from awa.monitoring.findings import Finding, Severity, some
@@ -19,8 +18,7 @@ def about_releases(paused: list[Row]) -> Iterator[Finding]:
             f"The release {row['release']} is paused",
             f"{row['paused_by']} has stopped {quantity(row['workers'], 'worker')} from claiming "
             f"jobs{reason}.{unserved if row['unserved'] else ''}",
-            "Deploy another release, or resume this one.",
-            str(Command.of("release", "resume", row["release"])),
+            "Deploy another release, or resume this one once the reason for the pause is gone.",
             page="releases",
             subject=row["release"],
         )

@@ -27,7 +27,7 @@ _STATES: Final = {
     "rule_observes": (
         Severity.NOTE,
         "A rule would act on {}",
-        "It only observes, and holds no job. To let it act, run: awa rule change ID --enforce",
+        "It only observes, and holds no job.",
     ),
 }
 
@@ -53,6 +53,7 @@ def about_values(states: list[Row]) -> Iterator[Finding]:
                 _example_id=row["failed_job_id"] if row["error_kind"] else None,
                 since=row["opened_at"].isoformat(),
                 rule_id=str(row["rule_id"]),
+                _is_routine=severity is Severity.NOTE,
             )
 
 

@@ -80,27 +80,22 @@ def about_unserved(unserved: list[Row]) -> Iterator[Finding]:
         schedules = quantity(sum(row["schedules"] for row in rows), "schedule")
         if first["queues_of_kind"]:
             code = "schedules_without_worker"
-            target = ["--to-queue", _new_queue(first)]
             title = f"No worker runs the kind {kind} in {some(queues)}, the queue of {schedules}"
             step = "If the task has moved, change their queue. Otherwise start a worker for it."
         else:
             code = "schedules_of_unknown_kind"
-            target = ["--to-kind", "NEW_KIND"]
             title = f"No worker knows the kind {kind} of {schedules}"
-            close = nearest(kind, first["known_kinds"])
-            step = (
-                "If the task was renamed, change their kind. Otherwise remove them, or start "
-                "its worker."
-            )
-            if close:
+            step = "If the task was renamed, change their kind. Otherwise start its worker."
+            if close := nearest(kind, first["known_kinds"]):
                 step += f" A similar kind is {close}."
-        command = Command.of("cron", "change", "--kind", kind, *target)
-        # Schedules can't be selected by their queue, so the change would also move these.
-        elsewhere = sorted(set(first["scheduled_queues"]) - {*queues, _new_queue(first)})
+        command = Command.of("cron", "list", "--kind", kind)
+        new_queue = json.loads(first["task_options"] or "{}").get("queue", QUEUE_DEFAULT)
+        # Schedules can't be selected by their queue, so a change would also move these.
+        elsewhere = sorted(set(first["scheduled_queues"]) - {*queues, new_queue})
         if first["queues_of_kind"] and elsewhere:
-            command = Command.of("cron", "list", "--kind", kind)
             step += f" Select them by name, because the kind also has some in {some(elsewhere)}."
-        else:
+        elif new_queue in first["queues_of_kind"]:
+            command = Command.of("cron", "change", "--kind", kind, "--to-queue", new_queue)
             step += " The change includes the paused schedules of this kind."
         due = f"in {format_span(first['due_in_s'])}" if first["due_in_s"] >= 1 else "due"
         yield Finding(
@@ -113,15 +108,6 @@ def about_unserved(unserved: list[Row]) -> Iterator[Finding]:
             page="cron",
             subject=kind,
         )
-
-
-def _new_queue(row: Row) -> str:
-    """Return the task's queue if it has a worker, or the only possible one, or a placeholder."""
-    served: list[str] = [queue for queue in row["queues_of_kind"] if queue is not None]
-    task_queue: str = json.loads(row["task_options"] or "{}").get("queue", QUEUE_DEFAULT)
-    if task_queue in served:
-        return task_queue
-    return served[0] if len(served) == 1 else "NEW_QUEUE"
 
 
 async def about_duplicates(databases: Databases) -> list[Finding]:

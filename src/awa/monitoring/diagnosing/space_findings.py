@@ -1,24 +1,18 @@
 """Report completed jobs that stay beyond their retention, and name what keeps them."""
 
-import shlex
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from awa.core.command import Command
 from awa.core.db import run
-from awa.core.db.reading import Query, bounded
-from awa.core.db.run import Connection, Row
+from awa.core.db.reading import bounded
+from awa.core.db.run import Connection
 from awa.core.engine.maintaining import overdue
 from awa.core.engine.maintaining.maintenance_tasks import CARRY_LIMIT
 from awa.core.errors import TooSlow
 from awa.core.query.searching.search_words import word
 from awa.core.units.formatting import format_span, quantity, size
 from awa.monitoring.findings import Finding, Severity
-from awa.toolkit.hints import PSQL
-
-
-def overdue_query() -> Query[list[Row]]:
-    """Return the query for the fact `overdue`."""
-    return overdue.query()
 
 
 def about_overdue(facts: Mapping[str, Any]) -> Iterator[Finding]:
@@ -41,15 +35,13 @@ def about_overdue(facts: Mapping[str, Any]) -> Iterator[Finding]:
 
 
 def _command_for(delay: overdue.Delay) -> str:
-    if delay.pid:
-        return f'{PSQL} -c "SELECT pg_terminate_backend({delay.pid})"'
-    if delay.queue and delay.cause != "newer_jobs":
+    if delay.queue and not delay.pid and delay.cause != "newer_jobs":
         return _list_waiting(delay.queue)
     return "awa maintenance run" if delay.cause == "no_leader" else ""
 
 
 def _list_waiting(queue: str) -> str:
-    return "awa job list " + shlex.quote(f"{word('queue', queue)} state:available")
+    return str(Command.of("job", "list", f"{word('queue', queue)} state:available"))
 
 
 async def about_space(conn: Connection) -> list[Finding]:
@@ -69,7 +61,7 @@ async def about_space(conn: Connection) -> list[Finding]:
             f"It has {quantity(row['jobs'], 'old job')} waiting in "
             f"{quantity(row['slots'], 'storage slot')}. The completed jobs of all queues stay "
             "there beyond their retention.",
-            "Run, reschedule or cancel the waiting jobs.",
+            "Run or reschedule the waiting jobs.",
             _list_waiting(row["queue"]),
             queues=(row["queue"],),
             subject=row["queue"],

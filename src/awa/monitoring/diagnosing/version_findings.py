@@ -29,19 +29,18 @@ NAMESAKES: Final = {"awa-pg": "package", "awa-cli": "command"}
 def about_versions() -> Iterator[Finding]:
     """Return the findings for the packages of this program."""
     yield from _namesakes()
-    outdated = {}
+    outdated = []
     for name, (fixed, vulnerability) in FIXED_IN.items():
         installed = _installed(name)
         if installed and _release(installed) < _release(fixed):
-            outdated[f"'{name}>={fixed}'"] = f"{name} {installed} ({vulnerability})"
+            outdated.append(f"{name} {installed} ({vulnerability}, fixed in {fixed})")
     if outdated:
         yield Finding(
             "vulnerable_packages",
             Severity.WARNING,
             "Installed packages have known vulnerabilities",
-            f"{', '.join(outdated.values())}.",
+            f"{', '.join(outdated)}.",
             "Upgrade them, if your application's requirements allow it.",
-            f"pip install {' '.join(outdated)}",
         )
 
 

@@ -66,7 +66,7 @@ def about_workflows(
                 f"{row['workflow_id']}."
                 for row in blocked[:NAMED_MAX_WORKFLOWS]
             ),
-            "Release or retry these jobs, or start a worker for them.",
+            "The workflows continue once these jobs have run.",
             f"awa workflow show {blocked[0]['workflow_id']}",
             job_id=blocked[0]["workflow_id"],
             subject=kind,

@@ -14,7 +14,7 @@ from awa.core.engine.working import runtimes
 from awa.core.errors import TooSlow
 from awa.core.settings import Settings
 from awa.core.telemetry.metrics import Gauge
-from awa.monitoring.diagnosing import diagnosis, queue_findings, space_findings
+from awa.monitoring.diagnosing import diagnosis, queue_findings
 from awa.monitoring.figures import slots
 from awa.monitoring.findings import Severity
 
@@ -71,7 +71,7 @@ async def update(conn: Connection) -> None:
             **slots.queries(),
             "operations": Query("monitoring/ready_operations", {}, only),
             "unknown_kinds": maintenance_tasks.unknown_kinds_query(),
-            "overdue": space_findings.overdue_query(),
+            "overdue": overdue.query(),
             "workflows": workflows.health_query(max_waiting=0),
         }
         facts = await run_queries(conn, queries)

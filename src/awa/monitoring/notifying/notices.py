@@ -39,7 +39,13 @@ INTERVAL_MAX_S: Final = 30.0
 BUSY_SHARE: Final = 0.1
 INSTALLATION_INTERVAL_S: Final = 300.0
 # After a worker has ended, these findings are normal until its replacement has started.
-OF_RESTARTS: Final = ["no_workers", "unserved_queue", "unknown_kind", "workflows_blocked"]
+OF_RESTARTS: Final = [
+    "no_workers",
+    "unserved_queue",
+    "unknown_kind",
+    "misplaced_jobs",
+    "workflows_blocked",
+]
 RESTART_S: Final = 60.0
 # unwritable.py sends these, because they may be impossible to store.
 FROM_MEMORY: Final = ("disk_full", "read_only")

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from awa.core.arguments.signature import SHAPE_KEY
 from awa.core.db import run
 from awa.core.db.arrays import int8_array
 from awa.core.db.reading import snapshot
@@ -15,9 +16,13 @@ from awa.core.db.run import Row
 from awa.core.errors import text_of
 from awa.core.fleet.gather import Borrow
 from awa.core.job import CURRENT_JOB, job_from_row
+from awa.core.json import loads
 from awa.core.outcome import TerminalError, decision_in
+from awa.core.query.searching.filter_arguments import bulk_command
+from awa.core.tasks import mismatches
+from awa.core.tasks.parameters import parameters_of
 from awa.core.tasks.task import Task, Tasks
-from awa.core.tasks.unknown_arguments import dropped_names
+from awa.core.tasks.unknown_arguments import dropped_names, passed_names
 from awa.workflows.calls.defaults import keep_arguments
 from awa.workflows.definition import Workflow
 from awa.workflows.journal import MARKERS, OUTCOME, Journal, load_journals
@@ -31,6 +36,9 @@ from awa.workflows.running.stand_in import fits_original, stand_in
 BATCH_JOBS: Final = 50
 EXAMPLES_MAX_JOBS: Final = 5
 REPLAY_MAX_S: Final = 120.0
+CHILDREN_MAX_JOBS: Final = 20  # of each open step
+KEEP_ARGUMENTS: Final = "keep the old name, because a workflow that has started can't be edited"
+WAITING: Final = ["available", "retryable", "scheduled"]
 
 # The severity of each type of finding, the most severe first.
 SEVERITIES: Final = {
@@ -114,11 +122,18 @@ async def check(borrow: Borrow, tasks: Tasks, ids: list[int], report: Report) ->
             }
             limits = {job_id: workflow.max_bytes for job_id, (_, workflow) in runnable.items()}
             journals = await load_journals(conn, limits)
+            params = {"ids": int8_array(batch), "max_rows": CHILDREN_MAX_JOBS}
+            children = await run.rows(conn, "workflows/waiting_children", params)
         for job in jobs:
             remarks = [Remark("missing", detail="the client has no workflow of this kind")]
             if job["id"] in runnable:
                 replaying = _replay(tasks, *runnable[job["id"]], job, journals.pop(job["id"]))
                 remarks = await asyncio.create_task(replaying)  # which has its own current job
+            for child in (child for child in children if child["workflow_id"] == job["id"]):
+                task = by_kind.get(child["kind"])
+                if task and (misfit := _misfit(tasks, task, child)):
+                    # The first remark of a step wins, and this one explains why its replay differs.
+                    remarks.insert(0, misfit._replace(step=child["step"]))
             report.add(job, remarks)
         yield len(batch)
 
@@ -139,14 +154,10 @@ async def _replay(
         """A replay uses up its journal, and the copy of a rerun may need several."""
         return journal if originals is None else deepcopy(journal)
 
+    if misfit := _misfit(tasks, task, row):
+        return [misfit._replace(hint=KEEP_ARGUMENTS) if has_begun and misfit.hint else misfit]
     try:
         job = stand_in(job_from_row(row | {"args": read_args()}))
-        unknown = dropped_names(task, row["args"], row["metadata"], job.args)
-        if unknown and (task.unknown_args or tasks.unknown_args) != "warn":
-            names = " or ".join(map(repr, unknown))
-            return [
-                Remark("mismatch", detail=f"the code has no argument {names}, so it would wait")
-            ]
         CURRENT_JOB.set(job)
         originals = originals or originals_of(job, journal)
         replay = Replay(
@@ -163,6 +174,30 @@ async def _replay(
     except TimeoutError:
         return [Remark("error", detail=f"the replay took longer than {REPLAY_MAX_S:g} s")]
     return list(_remarks(replay, has_begun=has_begun))
+
+
+def _misfit(tasks: Tasks, task: Task[Any], row: Row) -> Remark | None:
+    """Describe the arguments for which a worker would return a workflow or its child."""
+    if (task.unknown_args or tasks.unknown_args) == "warn":
+        return None
+    text, metadata = row["args"], row["metadata"]
+    try:
+        unknown = dropped_names(task, text, metadata, task.read(text, metadata))
+    except Exception:  # as in a worker: an argument may have a new name
+        unknown = passed_names(task, text, metadata)
+    if not unknown:
+        return None
+    call = parameters_of(task), loads(text), metadata.get(SHAPE_KEY)
+    detail = f"the code has no argument {' or '.join(map(repr, unknown))}, so it would wait"
+    for misfit in mismatches.obstacles(*call):
+        if misfit.how not in mismatches.UNKNOWN:
+            detail += f"; {mismatches.in_words(misfit)}"
+    if not (rename := mismatches.evident_rename(*call)):
+        return Remark("mismatch", detail=detail)
+    waiting = {"kind": row["kind"], "states": WAITING, "args_match": rename.predicate()}
+    edit = bulk_command("edit-args", waiting, "--rename", f"{rename.old}={rename.new}")
+    hint = f"if {rename.old} was renamed to {rename.new}, run after the deploy: {edit}"
+    return Remark("mismatch", detail=detail, hint=hint)
 
 
 def _remarks(replay: Replay, *, has_begun: bool) -> Iterator[Remark]:

@@ -1,7 +1,7 @@
 """An old worker gets a job with an argument that only the new release knows."""
 
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from functools import cached_property
 from typing import TypedDict
 
@@ -11,7 +11,6 @@ import pytest
 import awa
 from awa.core.db.reading import run_query
 from awa.core.engine.maintaining import maintenance_tasks
-from awa.monitoring.diagnosing.queue_findings import about_unknown_kinds
 from awa.testing import drain
 from tests.fixtures.waiting import eventually
 
@@ -60,10 +59,8 @@ async def test_waiting_job_runs_when_a_newer_worker_starts(database_url, conn, m
 
         job = await purge.enqueue(7)
         await old.start(["default"], roles=["worker"])
-        rows = await eventually(lambda: run_query(conn, maintenance_tasks.unknown_kinds_query()))
+        await eventually(lambda: run_query(conn, maintenance_tasks.unknown_kinds_query()))
         assert await maintenance_tasks.promote_known(conn) == 0
-        (finding,) = about_unknown_kinds(rows, datetime.now(UTC))
-        assert finding.command.endswith("--remove=customer")
         await old.shutdown()
         await new.start(["default"], roles=["worker"])
         assert (await new.wait_job(job)).result == 7
@@ -151,24 +148,6 @@ async def test_class_that_forbids_other_fields_waits_only_for_passed_ones(client
         await new.insert_many([NewOptions(), NewOptions(dryRun=False)], kind="purge")
     ran = await drain(client, now=datetime.now(UTC))
     assert [attempt.outcome for attempt in ran] == ["completed", "snoozed"]
-
-
-async def test_repair_of_the_doctor_removes_a_nested_field(client, conn, database_url, follow):
-    @client.task
-    async def purge(options: Options) -> int:
-        return options.days
-
-    async with awa.AsyncClient(database_url) as producer:
-        job = await producer.insert({"options": {"days": 3, "gone": 1}}, kind="purge")
-    await drain(client, now=datetime.now(UTC))
-    rows = await run_query(conn, maintenance_tasks.unknown_kinds_query())
-    (finding,) = about_unknown_kinds(rows, datetime.now(UTC))
-    await purge.options(delay=3600).enqueue(Options())
-    await follow(
-        finding.command, source="monitoring/diagnosing/queue_findings.py", changes=[job.id]
-    )
-    await drain(client, now=datetime.now(UTC) + timedelta(minutes=1))
-    assert await purge.result(job, 0) == 3
 
 
 async def test_repaired_job_starts_at_once(client, conn, monkeypatch):

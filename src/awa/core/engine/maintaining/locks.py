@@ -25,7 +25,7 @@ BLOCKS: Final = {MIGRATION_LOCK: "migrations", KEY_PERMIT_LOCK: "jobs with a con
 
 def describe(holder: Row) -> str:
     """Return who holds which locks, and the effect, for a row of `engine/lock_holders`."""
-    subject = "A prepared transaction"
+    subject = "A prepared transaction in pg_prepared_xacts"
     if holder["pid"] is not None:
         application = f", application {holder['application']!r}" if holder["application"] else ""
         subject = f"Database process {holder['pid']} (role {holder['role']!r}{application})"
@@ -48,12 +48,12 @@ class LockCheck:
         try:
             async with source() if callable(source) else connection(source) as conn:
                 for holder in await run.rows(conn, "engine/lock_holders"):
-                    _log_once(describe(holder), holder["remedy"], monotonic() // LOG_INTERVAL_S)
+                    _log_once(describe(holder), monotonic() // LOG_INTERVAL_S)
                 await run.value(conn, "awa.bypass_foreign_locks")
         except AwaError as problem:
             metrics.trouble("lock check", problem, CHECK_INTERVAL_S)
 
 
 @lru_cache
-def _log_once(description: str, statement: str, _period: float) -> None:
-    log.warning("another program holds locks of Awa: %s Next step: %s", description, statement)
+def _log_once(description: str, _period: float) -> None:
+    log.warning("another program holds locks of Awa: %s", description)

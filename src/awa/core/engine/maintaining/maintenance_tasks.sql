@@ -222,7 +222,7 @@ SELECT u.queue, u.kind, u.workers, u.knowing, w.jobs, w.since, w.argument
   FROM awa.unknown_kinds(%(max_kinds)s) u
  CROSS JOIN LATERAL (
        SELECT count(*) AS jobs, min((k.errors -> -1 ->> 'at')::timestamptz) AS since,
-              min(k.errors -> -1 -> 'arguments' ->> 0) AS argument
+              mode() WITHIN GROUP (ORDER BY k.errors -> -1 -> 'arguments' ->> 0) AS argument
          FROM (SELECT d.errors FROM awa.deferred_jobs d
                 WHERE d.queue = u.queue AND d.kind = u.kind AND d.unknown_until = d.run_at
                 ORDER BY d.job_id LIMIT %(count_max)s) k) w

@@ -1,4 +1,4 @@
-"""Find where the arguments of a job don't fit what `core/tasks/parameters.py` has described."""
+"""Find where the arguments of a job don't fit what `parameters.py` has described."""
 
 from collections.abc import Iterator
 from typing import Any, Final, Literal, NamedTuple, TypeAlias
@@ -6,6 +6,7 @@ from typing import Any, Final, Literal, NamedTuple, TypeAlias
 from pydantic import TypeAdapter
 from pydantic_core import SchemaValidator
 
+from awa.core.arguments.known_keys import is_default
 from awa.core.arguments.positions import take_leading
 from awa.core.django_calls import filled_names, is_runnable
 from awa.core.tasks.parameters import SCALARS, Accepted
@@ -33,6 +34,7 @@ _BY_EXTRA: Final[dict[str, Literal["ignored", "dropped", "refused"]]] = {
     "forbid": "refused",
 }
 HARMLESS: Final = ("ignored", "dropped")  # the call doesn't fail
+UNKNOWN: Final = ("ignored", "refused")  # the job waits for a worker that knows the argument
 _TYPES: Final = {scalar.__name__: scalar for scalar in SCALARS}
 _validators: dict[str, SchemaValidator] = {}
 
@@ -65,6 +67,64 @@ def misfits_of_call(accepted: Accepted, args: Any, form: CallForm) -> list[Argum
     if isinstance(args, dict) and "positional" in accepted:
         return [] if form.is_opaque else _of_celery_call(accepted, args, form)
     return list(_misfits(accepted, args, ()))
+
+
+def obstacles(accepted: Accepted, args: Any, shape: object) -> list[ArgumentMismatch]:
+    """Return the misfits that keep a call from running, without the arguments that a worker drops.
+
+    Celery's and Django's tasks have none, because they keep the rules of their frameworks.
+    """
+    if accepted.get("type") != "object" or "positional" in accepted:
+        return []
+    return [
+        misfit
+        for misfit in _misfits(accepted, args, ())
+        if misfit.how != "dropped"
+        and not (misfit.how == "ignored" and accepted.get("drops_unknown"))
+        and not (misfit.how in UNKNOWN and is_default(shape, args, misfit.path))
+    ]
+
+
+def in_words(misfit: ArgumentMismatch) -> str:
+    """Describe one of the `obstacles`, without its value."""
+    words = {"missing": "the parameter {} is missing", "invalid": "{} has another type"}
+    return words.get(misfit.how, "the argument {} is unknown").format(".".join(misfit.path))
+
+
+class Rename(NamedTuple):
+    """The path of an unknown argument, and of the required parameter that can take its value."""
+
+    old: str
+    new: str
+
+    def predicate(self) -> str:
+        """Return the `args_match` of the jobs in which the rename replaces no value."""
+        return f"exists($.{self.old}) && !exists($.{self.new})"
+
+
+def evident_rename(accepted: Accepted, args: Any, shape: object) -> Rename | None:
+    """Return the rename that makes a call fit its task, unless there is another candidate.
+
+    A parameter with a default is no evidence of a rename, because it may have been added.
+    """
+    misfits = obstacles(accepted, args, shape)
+    unknown = [misfit.path for misfit in misfits if misfit.how in UNKNOWN]
+    missing = [misfit.path for misfit in misfits if misfit.how == "missing"]
+    if (len(misfits), len(unknown), len(missing)) != (2, 1, 1):
+        return None
+    (old,), (new,) = unknown, missing
+    if old[:-1] != new[:-1] or not all(map(str.isidentifier, (*old, *new))):
+        return None
+    if obstacles(accepted, _renamed(args, old, new[-1]), shape):
+        return None
+    return Rename(".".join(old), ".".join(new))
+
+
+def _renamed(args: dict[str, Any], path: Path, name: str) -> dict[str, Any]:
+    first, *rest = path
+    if rest:
+        return args | {first: _renamed(args[first], tuple(rest), name)}
+    return {name if key == first else key: value for key, value in args.items()}
 
 
 def _of_django_call(accepted: Accepted, args: dict[str, Any]) -> list[ArgumentMismatch]:
