@@ -6,6 +6,7 @@ import pytest
 from asgiref.sync import async_to_sync, sync_to_async
 from django.db import connection, transaction
 from django.test import override_settings
+from django.utils import timezone
 
 import awa
 from awa.contrib.django.backend import draft, retries
@@ -56,6 +57,19 @@ def test_sync_task_reaches_the_connection_of_the_test_through_async_to_sync(clie
     with transaction.atomic():
         assert run_job_sync(client, job).returned is True
     assert [ran.returned for ran in drain_sync(client)] == [False]
+
+
+def test_task_does_not_see_the_time_zone_of_the_test(client):
+    @client.task
+    def zone() -> str:
+        return timezone.get_current_timezone_name()
+
+    with timezone.override("Asia/Tokyo"):
+        zone.enqueue_sync()
+        results = [*drain_sync(client), run_job_sync(client, zone.draft())]
+        with eager(client) as ran:
+            zone.enqueue_sync()
+    assert [one.returned for one in results + ran] == [timezone.get_default_timezone_name()] * 3
 
 
 def test_task_has_its_own_attempts_and_backoff_or_those_of_its_backend(jobs):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, MutableMapping
 from datetime import timedelta
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
@@ -40,7 +40,7 @@ class RuleMethods(ClientBase):
     """The client's methods for rules."""
 
     @cached_property
-    def declared_rules(self) -> dict[str, Declaration]:
+    def declared_rules(self) -> MutableMapping[str, Declaration]:
         """The rules that this program declares, by name."""
         return {}
 

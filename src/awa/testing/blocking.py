@@ -97,8 +97,9 @@ def use_database_sync(client: Client | AsyncClient, url: str) -> Iterator[Client
         with elsewhere(client.aio, url), client:
             yield client
         return
-    with elsewhere(client, url), Client(url, settings=client.settings) as blocking:
+    with elsewhere(client, url), Client(url, settings=client.settings, app=client.app) as blocking:
         blocking.aio.tasks = client.tasks
+        blocking.aio.declared_rules = client.declared_rules
         client._connector.producer = blocking.aio
         try:
             yield blocking

@@ -3,6 +3,7 @@
 import os
 import re
 import sys
+from collections import ChainMap
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from itertools import count
@@ -109,7 +110,7 @@ def _url_of(server_url: str, name: str) -> str:
 
 
 def copy_client(client: AsyncClient, database: str | Pool) -> AsyncClient:
-    """Create a client for another database, with the same tasks and settings.
+    """Create a client for another database, with the same tasks, declared rules and settings.
 
     Tasks that are registered later are known to both clients.
 
@@ -120,8 +121,9 @@ def copy_client(client: AsyncClient, database: str | Pool) -> AsyncClient:
     Returns:
         The copy. Function tasks enqueue through it until it is closed.
     """
-    copy = AsyncClient(database, settings=client.settings)
+    copy = AsyncClient(database, settings=client.settings, app=client.app)
     copy.tasks = client.tasks
+    copy.declared_rules = ChainMap({}, client.declared_rules)
     client._connector.producer = copy
     return copy
 

@@ -11,7 +11,7 @@ from datetime import datetime
 from functools import partial
 from time import monotonic
 from typing import Final
-from uuid import uuid4
+from uuid import UUID, uuid4
 
 from awa.apps.client.client import AsyncClient, on_selector_loop
 from awa.apps.worker.attempts.attempt import Attempt, WorkerLedger
@@ -29,10 +29,12 @@ from awa.core.engine.change import get_job
 from awa.core.engine.concurrency_keys import concurrency_of
 from awa.core.engine.maintaining.maintenance_tasks import promote
 from awa.core.engine.working import runtimes
-from awa.core.engine.working.claim import claim
+from awa.core.engine.working.claim import ClaimedJob, ClaimThrottle, claim
 from awa.core.logs import Log
 from awa.core.options import check_run_at
 from awa.core.settings import Settings
+from awa.rules import maintenance_tasks as rule_tasks
+from awa.rules.defining import declarations
 from awa.testing import django
 from awa.testing.clock import Clock
 from awa.testing.operations import finish_operations
@@ -42,6 +44,7 @@ from awa.workflows.maintenance_tasks import do_chores, undo_s_of
 from awa.workflows.service import advance_unread
 
 JOBS_MAX: Final = 1_000
+DIVERTED_MAX_CLAIMS: Final = 100
 LATE_HANDLER_MAX_S: Final = 10.0
 UNCHECKED_MAX_QUEUES: Final = 3  # finding the used queues costs about as much as this many claims
 
@@ -77,6 +80,9 @@ async def drain(
 
     Jobs run by priority, then in order. Workflows are replayed after every step, to reveal code
     that isn't deterministic.
+
+    Pauses, limits and rules apply, including the rules that the client declares. `drain` doesn't
+    wait for the jobs that they hold back.
 
     Before each job, `drain` finishes the bulk operations of all queues, without waiting for their
     `max_rows_per_second`. It leaves out operations that are paused, frozen, unapproved or not due
@@ -116,6 +122,8 @@ async def drain(
         log.warning("drain %s; %s", django.UNCOMMITTED, django.COMMIT_HINT)
     async with client.connection() as conn:
         clock = await Clock.of(conn, now)
+        if client.declared_rules:
+            await _declare_rules(conn, client)
     ran: list[Ran] = []
     async with Lifespans(client.tasks), _runtime(client, queues) as (ledger, threads):
         finisher = Finisher(client.pool, lambda: None)
@@ -141,6 +149,21 @@ async def drain(
     return ran
 
 
+async def _declare_rules(conn: Connection, client: AsyncClient) -> None:
+    """Put the client's rules in force, as a worker does when it starts.
+
+    That takes a live worker. No leader must see it, or it would retire the client's schedules.
+    """
+    runtime_id = uuid4()
+    async with conn.transaction():
+        entries = await declarations.declare(conn, client.app, client.declared_rules.values())
+        await runtimes.register(
+            conn, runtime_id, ("worker",), {}, app=client.app, schedules=entries
+        )
+        await declarations.follow_workers(conn)
+        await runtimes.stop(conn, runtime_id)
+
+
 async def _outlast(client: AsyncClient, attempt: Attempt, handler: asyncio.Task[object]) -> None:
     """Wait for a handler that has outlived its timeout, if a worker would wait too."""
     async with connection(client.pool) as conn:
@@ -159,7 +182,7 @@ async def _next(
     params = {"now": clock.now, "undo_s": undo_s_of(client.settings)}
     async with client.connection() as conn:
         (pending,) = await run.frequent_tuples(conn, "testing/pending_work", params)
-    has_operations, has_work = pending
+    has_operations, has_rules, has_work = pending
     if has_operations:
         await finish_operations(client, clock)
         has_work = True
@@ -169,17 +192,29 @@ async def _next(
         await clock.defer_early_jobs(conn)
         if has_work:
             await promote(conn, now=clock.now)
+        while has_rules and await rule_tasks.serve(conn) >= rule_tasks.STEP_MAX_JOBS:
+            pass
         if len(queues) > UNCHECKED_MAX_QUEUES:
             queues = await run.value(conn, "testing/used_queues", {"queues": queues})
         for queue in queues:
-            more = True
-            while more:
-                claimed = await claim(conn, queue, 1, ledger.runtime_id)
-                if claimed.jobs:
-                    return Attempt(clock.as_claimed(claimed.jobs[0]), ledger, monotonic())
-                more = claimed.more
+            if (row := await _claim_one(conn, queue, ledger.runtime_id)) is not None:
+                return Attempt(clock.as_claimed(row), ledger, monotonic())
         failed, _ = await break_deadlocks(conn)
     return await _next(client, ledger, queues, clock) if failed else None
+
+
+async def _claim_one(conn: Connection, queue: str, runtime_id: UUID) -> ClaimedJob | None:
+    """Claim until there is a job, or until a worker would have to wait for one."""
+    diverted = 0
+    while diverted < DIVERTED_MAX_CLAIMS:
+        claimed = await claim(conn, queue, 1, runtime_id)
+        if claimed.jobs:
+            return claimed.jobs[0]
+        if claimed.throttle == ClaimThrottle("rule", 0):  # a rule took the jobs at the front
+            diverted += 1
+        elif not claimed.more:
+            break
+    return None
 
 
 async def _advance_workflows(conn: Connection, clock: Clock, settings: Settings) -> None:

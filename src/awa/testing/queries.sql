@@ -65,11 +65,13 @@ UPDATE awa.deferred_jobs d
 
 
 -- name: pending_work
--- Returns whether an operation is active or may have left jobs held, and whether the leader has
--- workflows to advance or jobs to promote.
+-- Returns whether an operation is active or may have left jobs held, whether a rule is active or
+-- has left jobs held, and whether the leader has workflows to advance or jobs to promote.
 -- bound: the operations of a test
 -- params: now (the time of the test; null: the clock), undo_s (null: as stored)
 SELECT EXISTS (SELECT FROM awa.batch_operations o WHERE o.finalized_at IS NULL OR o.hold_jobs),
+       EXISTS (SELECT FROM awa.active_rules)
+           OR EXISTS (SELECT FROM awa.deferred_jobs d WHERE d.held_by IS NOT NULL),
        EXISTS (SELECT FROM awa.workflow_chores)
            OR EXISTS (SELECT FROM awa.workflow_inbox i WHERE i.unread)
            OR EXISTS (SELECT FROM awa.deferred_jobs d WHERE d.state IN ('scheduled', 'retryable')

@@ -24,9 +24,9 @@ from awa.core.errors import Conflict
 from awa.core.job import JOB_COLUMNS, Job
 from awa.core.options import DEFAULTS, JOB_OPTIONS, JobOptions, check_options
 from awa.core.outcome import decision_in
-from awa.core.tasks.batching import RUNS_ALONE
 from awa.core.tasks.prepare import NewJob, prepare_unchecked
 from awa.core.tasks.task import Task, Tasks
+from awa.testing.context import handler_context
 from awa.testing.django import threads_for
 from awa.testing.workflows import MemoryStore, Signals
 
@@ -153,13 +153,10 @@ class Recording(Tasks):
 async def attempted(
     attempt: Attempt, tasks: Tasks, threads: Threads
 ) -> tuple[AttemptResult, float, Recording]:
-    """Run an attempt in its own asyncio task, as a worker does, so that handlers don't share
-    context variables.
-    """
+    """Run an attempt in its own asyncio task and context, as a worker does."""
     recording = Recording(tasks)
 
     async def run() -> tuple[AttemptResult, float]:
-        RUNS_ALONE.set(True)
         return await run_attempt(attempt, recording, threads, OnLoop(asyncio.current_task()))
 
     timed_out: asyncio.Future[tuple[AttemptResult, float]] = asyncio.Future()
@@ -169,7 +166,7 @@ async def attempted(
         timed_out.set_result((ending, busy_s))
 
     attempt.ledger.on_timeout = on_timeout
-    handler = asyncio.create_task(run(), name="awa test attempt")
+    handler = asyncio.create_task(run(), name="awa test attempt", context=handler_context())
     try:
         await asyncio.wait([handler, timed_out], return_when=asyncio.FIRST_COMPLETED)
     except asyncio.CancelledError:

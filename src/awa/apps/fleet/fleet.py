@@ -6,6 +6,7 @@ This class has only what differs from a client: its databases, and where new job
 the features pass its databases to their services, see `awa.toolkit.fleet`.
 """
 
+from collections import ChainMap
 from collections.abc import (
     AsyncIterator,
     Awaitable,
@@ -535,6 +536,7 @@ class Fleet(AsyncClient):
         member.name = name
         member.tasks = self.tasks
         member.hooks = self.hooks
+        member.declared_rules = ChainMap({}, self.declared_rules)
         member._connector.closed = self._connector.closed
         member._connector.fail_fast = True
         if not alone:
@@ -548,8 +550,6 @@ class Fleet(AsyncClient):
             only = self._schedule_databases.get(name)
             for member in self.databases.values() if only is None else [self[only]]:
                 member.schedules[name] = schedule
-        for member in self.databases.values():
-            member.declared_rules.update(self.declared_rules)
         return FleetNode(self, self._members, list(queues), roles, max_workers)
 
     def _reset(self) -> None:
