@@ -85,18 +85,19 @@ LANGUAGE sql VOLATILE AS $$
        AND (bool_or(c.place <> 'worker') OR count(*) >= 3 AND max(c.worker_started_at) > min(c.at));
 $$;
 
+-- A lost worker's event has the time of its last heartbeat, because a leader may notice much later.
 CREATE OR REPLACE FUNCTION awa.add_crash_event() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     crash awa.crashes := (SELECT c FROM awa.crash_of(new) c);
 BEGIN
-    PERFORM awa.add_event(
-        CASE WHEN new.exit_reason IS NULL THEN 'worker.lost' ELSE 'worker.crashed' END,
+    INSERT INTO awa.events (at, actor, action, subject, queues, details) VALUES (
+        least(clock_timestamp(), CASE WHEN new.exit_reason IS NULL THEN new.heartbeat_at END),
+        'awa', CASE WHEN new.exit_reason IS NULL THEN 'worker.lost' ELSE 'worker.crashed' END,
         new.id::text, ARRAY(SELECT jsonb_object_keys(new.queues)),
         jsonb_strip_nulls(jsonb_build_object('host', new.host, 'pid', new.pid, 'roles', new.roles,
                                              'exit', new.exit_reason, 'release', new.release,
-                                             'kinds', crash.kinds)),
-        'awa', NULL);
+                                             'kinds', crash.kinds)));
     PERFORM awa.add_crash(crash) WHERE crash.kinds IS NOT NULL;
     RETURN NULL;
 END $$;
