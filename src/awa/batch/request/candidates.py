@@ -111,14 +111,18 @@ class Candidates:
         outcome: str = "nothing was changed",
         *,
         is_probe: bool = False,
+        one_snapshot: bool = False,
     ) -> AsyncIterator[None]:
         """Open a transaction in which each statement may take `max_ms`. Raises `TooSlow`.
 
         A probe is rolled back, which restores the settings of the caller's transaction.
         """
+        setup: list[run.Statement] = [(run.statement("batch/bounds"), {"statement_ms": max_ms})]
+        if one_snapshot and not run.in_transaction(conn):
+            setup.insert(0, (run.statement("db/one_snapshot"), None))
         try:
             async with conn.transaction(force_rollback=is_probe):
-                await run.row(conn, "batch/bounds", {"statement_ms": max_ms})
+                await run.together(conn, setup)
                 if self.by_hash_join:
                     await run.row(conn, "request/walk_once")
                 yield

@@ -38,11 +38,11 @@ def announced(operation: ParsedOperation, jobs: Candidates) -> Candidates | None
 
 
 async def count(conn: Connection, claimed: Candidates | None) -> tuple[int, Bound]:
-    """Return the number of the announced jobs, and their bound with the time after the count."""
+    """Return the number of the announced jobs, and their bound."""
     if claimed is None:
-        return 0, Bound(counted_at=await run.value(conn, "db/now"))
+        return 0, Bound()
     (row,) = await claimed.read(conn, "request/count_claimed")
-    return row["jobs"], Bound(row["last_id"], row["last_at"], row["now"])
+    return row["jobs"], Bound(row["last_id"], row["last_at"])
 
 
 async def handed_back(conn: Connection, announced: int, claimed: str | None) -> int:

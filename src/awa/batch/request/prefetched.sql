@@ -10,11 +10,10 @@ SELECT waiting.*, NULL::int AS lane_id, NULL::bigint AS lane_seq, NULL::smallint
 
 
 -- name: count_claimed
--- Counts the matching jobs, and returns their bound as preview/counting does, and the time.
+-- Counts the matching jobs, and returns their bound as preview/counting does.
 -- bound: reads {jobs}
 -- params: the parameters of the filter
-SELECT count(*) AS jobs, max(j.id) AS last_id, max({since}) AS last_at,
-       clock_timestamp() AS now
+SELECT count(*) AS jobs, max(j.id) AS last_id, max({since}) AS last_at
   FROM {jobs} j WHERE {filter}
 
 

@@ -30,12 +30,12 @@ async def count(
     unchecked: int = 0,
     claimed: Candidates | None = None,
 ) -> Tally:
-    """Count these jobs, and sign the counts as a plan token.
+    """Count these jobs in one snapshot, and sign the counts as a plan token.
 
     `ineligible` receives the counted groups, and returns the other jobs by reason. `claimed` are
     the jobs that workers may hand back.
     """
-    async with jobs.reading(conn, max_ms):
+    async with jobs.reading(conn, max_ms, one_snapshot=True):
         prefetched_jobs, bound = await prefetched.count(conn, claimed)
         grouped = await groups.read(conn, change, jobs, hints=jobs.before_comparison is None)
         counted = await cases.count(conn, change, jobs, grouped.by("hints"), grouped.count.jobs)
@@ -61,7 +61,8 @@ async def count(
     planned = replace(total, unchecked=unchecked, prefetched=prefetched_jobs)
     new_plan = Plan.make(subject, planned, situation.now, (plan_limits or PlanLimits()).minutes)
     if change.filter is not None:  # an undo gains no jobs, and so needs no bound
-        new_plan = replace(new_plan, bound=bound.including(grouped.bound))
+        bound = replace(bound.including(grouped.bound), counted_at=situation.began_at)
+        new_plan = replace(new_plan, bound=bound)
     summary: Preview = {
         "op_kind": subject.op_kind,
         "filter": subject.filter.to_json(),

@@ -4,12 +4,13 @@ Running jobs are few, and are always counted. The others may be millions, so the
 only if that is quick, and otherwise says that it hasn't.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
 from psycopg import sql
 
+from awa.batch.preview.counting.groups import Groups
 from awa.batch.request.candidates import Counts
 from awa.batch.request.plan import ParsedOperation
 from awa.batch.request.time_limits import each_if_quick
@@ -31,33 +32,36 @@ class LeftOut:
     conn: Connection
     operation: ParsedOperation
     among: str | None  # an int8multirange, as text
+    only_running: bool
+    uncounted: set[JobState] = field(default_factory=set)
+    """The states that `count` has given up on."""
 
-    async def running(self) -> Counts:
-        """Count the running jobs."""
-        if JobState.RUNNING not in self._states():
-            return {}
-        return _by_state(await self._read({JobState.RUNNING}))
+    async def count(self, matching: Groups) -> Counts | None:
+        """Count the jobs by state. Returns None if only uncounted states may have any."""
+        counts = {} if self.only_running else await self._others(is_empty=not matching.matched)
+        if JobState.RUNNING in self._states():
+            counts |= _by_state(await self._read({JobState.RUNNING}))
+        return None if self.uncounted and not counts else dict(sorted(counts.items()))
 
-    async def others(self, *, is_empty: bool) -> tuple[Counts, set[JobState]]:
-        """Return the counts of the other states, and the states that weren't counted.
+    async def _others(self, *, is_empty: bool) -> Counts:
+        """Return the counts of the other states.
 
         If the operation `is_empty`, these counts explain why, so they are always tried.
         """
         states = self._states() - {JobState.RUNNING}
         completed = states & {JobState.COMPLETED}
         counts: Counts = {}
-        uncounted = set[JobState]()
         if completed and not is_empty and await self._has_long_history():
-            uncounted |= completed
+            self.uncounted.update(completed)
         # Completed jobs get their own query, so that its timeout doesn't lose the other counts.
-        groups = list(filter(None, (states - completed, completed - uncounted)))
+        groups = list(filter(None, (states - completed, completed - self.uncounted)))
         results = await each_if_quick(self.conn, [partial(self._read, group) for group in groups])
         for group, rows in zip(groups, results, strict=True):
             if rows is None:
-                uncounted |= group
+                self.uncounted.update(group)
             else:
                 counts |= _by_state(rows)
-        return counts, uncounted
+        return counts
 
     def _states(self) -> set[JobState]:
         """Return the states to count."""

@@ -16,11 +16,11 @@ SELECT CASE WHEN j.state = ANY (%(eligible)s::text[]) AND NOT %(letters)s THEN '
 
 
 -- name: situation
--- Returns the time, the key of plan tokens, whether there is an approval policy, whether any
--- operation can still change jobs, the {freeze} of all operations, and their latest {rate}.
+-- Returns the time and the transaction's start, the key of plan tokens, whether there is a policy
+-- or an operation that can change jobs, the {freeze} of all operations, and their latest {rate}.
 -- index: batch_operations_order, and those of {freeze} and {rate}
 -- params: the parameters of {rate}
-SELECT clock_timestamp() AS now, awa.plan_key() AS secret,
+SELECT clock_timestamp() AS now, now() AS began_at, awa.plan_key() AS secret,
        EXISTS (SELECT FROM awa.approval_policy()) AS has_policy,
        EXISTS (SELECT FROM awa.batch_operations o
                 WHERE o.state IN ('pending', 'scanning', 'running', 'paused')) AS has_operations,

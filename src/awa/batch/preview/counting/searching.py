@@ -64,7 +64,7 @@ async def count_selection(
     spec = operation.spec
     await queue_limits.check(conn, spec, operation.filter, is_rule=rule is not None)
     await compared_keys.check(conn, spec, operation.filter)
-    ineligible = left_out.LeftOut(conn, operation, among)
+    ineligible = left_out.LeftOut(conn, operation, among, only_running=rule is not None)
     jobs = selection.jobs
     if spec.jobs.comparison:
         jobs = candidates(replace(operation, filter=selection.filter)).only(among)
@@ -73,14 +73,13 @@ async def count_selection(
         operation.subject,
         Change(rule or spec, operation.filter, is_rule=rule is not None),
         jobs,
-        lambda _: ineligible.running(),
+        ineligible.count,
         plan_limits=operation.options.get("plan_limits"),
         max_ms=max_ms,
         unchecked=selection.unchecked,
         claimed=None if rule else prefetched.announced(operation, selection.jobs),
     )
-    if rule is None:
-        counted = await _with_other_states(counted, ineligible)
+    counted = counted.having(uncounted_states=sorted(map(str, ineligible.uncounted)))
     if selection.unmatched is not None:
         counted = counted.having(unmatched=selection.unmatched)
 
@@ -92,11 +91,3 @@ async def count_selection(
     return counted.having(
         cost=predicate.cost, costs=costs, requires_allow_all=operation.filter.is_empty()
     )
-
-
-async def _with_other_states(counted: Tally, ineligible: left_out.LeftOut) -> Tally:
-    """Add the ineligible jobs that aren't running."""
-    counts, uncounted = await ineligible.others(is_empty=not counted.summary["total_matched"])
-    counts |= counted.summary["ineligible"] or {}
-    by_state = None if uncounted and not counts else dict(sorted(counts.items()))
-    return counted.having(ineligible=by_state, uncounted_states=sorted(map(str, uncounted)))

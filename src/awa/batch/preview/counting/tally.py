@@ -22,6 +22,7 @@ class Situation:
     """What every preview needs to know about its database. See `counting/situation`."""
 
     now: datetime
+    began_at: datetime
     secret: bytes | None = field(repr=False)
     has_policy: bool
     has_operations: bool
