@@ -132,6 +132,7 @@ def command_output(url: str, seen: ExampleData) -> Iterator[str]:
         yield normal(f"$ awa {' '.join(line)[:INPUT_MAX_CHARS]} [{code}]")
         printed = re.sub(r"(?<=--database-url )'[^']*'", "<url>", output.getvalue())
         lines = user.sub("<user>", printed).splitlines()
+        assert not [text for text in lines if text.endswith(" ")], f"trailing spaces: {line}"
         yield from (f"  {normal(text)}" for text in lines if text.strip())
 
 

@@ -78,13 +78,30 @@ class StoredText(Text):
 
 
 class _Console(Console):
-    """Replaces control characters, so that a stored text can't command the reader's terminal."""
+    """Replaces control characters, so that a stored text can't command the reader's terminal.
+
+    Also drops the spaces with which rich pads the ends of lines.
+    """
 
     def render(
         self, renderable: RenderableType, options: ConsoleOptions | None = None
     ) -> Iterable[Segment]:
+        spaces: list[Segment] = []  # kept back until it is known whether their line goes on
         for part in super().render(renderable, options):
-            yield part if part.control else Segment(printable(part.text), part.style)
+            if part.control:
+                yield part
+                continue
+            for index, line in enumerate(printable(part.text).split("\n")):
+                if index:
+                    spaces.clear()
+                    yield Segment.line()
+                if words := line.rstrip(" "):
+                    yield from spaces
+                    spaces.clear()
+                    yield Segment(words, part.style)
+                if words != line:
+                    spaces.append(Segment(line[len(words) :], part.style))
+        yield from spaces
 
 
 class Output:
