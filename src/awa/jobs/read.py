@@ -25,6 +25,7 @@ from awa.core.query.redaction import copies
 from awa.core.query.redaction.masking import DEFAULT_MASK, Mask
 from awa.core.query.redaction.shown import shown
 from awa.core.rows import StoredJob
+from awa.core.units.formatting import with_login
 from awa.jobs import change, timeline
 from awa.jobs.origin import Origin, origin_of
 from awa.jobs.step_results import without_hidden_steps
@@ -32,6 +33,7 @@ from awa.jobs.step_results import without_hidden_steps
 HISTORY_MAX_ROWS: Final = 200
 OPERATIONS_MAX_ROWS: Final = 50
 OPERATIONS_SCAN_MAX_ROWS: Final = 500
+RETRYING_KINDS: Final = ("retry", "retry_from_dlq")
 
 _ENDED: Final = {
     "completed": "it has completed",
@@ -91,6 +93,34 @@ class JobDetail(TypedDict):
         dict[str, str | None],
         "cancel, retry, set_priority, move, reschedule: null where possible, else why not",
     ]
+
+
+class LastRetry(TypedDict):
+    """When somebody last retried a job, alone or with an operation."""
+
+    at: datetime
+    by: str
+    operation_id: UUID | None
+
+
+async def last_retry(conn: Connection, job_id: int) -> LastRetry | None:
+    """Return the latest retry that somebody has asked for, or None."""
+    params = {"id": job_id, "looked_max": OPERATIONS_SCAN_MAX_ROWS, "max_rows": OPERATIONS_MAX_ROWS}
+    retries = [
+        LastRetry(at=row["at"], by=with_login(row["actor"], row["login"]), operation_id=None)
+        for row in await run.rows(conn, "jobs/job_changes", params)
+        if RecordedChange.decode(row["change"]).code == "retried"
+    ]
+    retries += [
+        LastRetry(
+            at=row["processed_at"],
+            by=with_login(row["submitted_by"], row["login"]),
+            operation_id=row["id"],
+        )
+        for row in await run.rows(conn, "jobs/job_operations", params)
+        if row["op_kind"] in RETRYING_KINDS and row["outcome"] == "processed"
+    ]
+    return max(retries, key=lambda retry: retry["at"], default=None)
 
 
 async def detail(

@@ -12,6 +12,7 @@ from rich.syntax import Syntax
 from rich.text import Text
 
 from awa import dead_letters, rules, workflows
+from awa.core import context as job_context
 from awa.core.checks import check_priority, check_queue
 from awa.core.db.reading import omitting_large
 from awa.core.engine import change as engine
@@ -31,7 +32,7 @@ from awa.jobs import change as jobs_change
 from awa.jobs import listed_errors
 from awa.jobs.causes.cli import count
 from awa.jobs.change import UniqueKey
-from awa.jobs.cli import edit, export, live_status
+from awa.jobs.cli import edit, export, frames, live_status
 from awa.jobs.cli.causes import OnlyKind, OnlyQueue, list_causes
 from awa.jobs.cli.stored_jobs import UnneededYes
 from awa.jobs.cli.unique import UniqueBy, unique_opts
@@ -90,6 +91,9 @@ def job_page(job: Job[Any], unique: UniqueKey | None = None, **more: str) -> Ren
     args = document.pop("args")
     errors = document.pop("errors")
     document["id"] = str(document["id"])
+    metadata = document["metadata"]
+    document["metadata"] = {key: metadata[key] for key in metadata if not key.startswith("_awa_")}
+    document["context"] = metadata.get(job_context.KEY)
     del document["attempt"], document["max_attempts"]
     document["attempt"] = attempts(job)
     document["interruptions"] = job.interruptions or None
@@ -112,7 +116,8 @@ def job_page(job: Job[Any], unique: UniqueKey | None = None, **more: str) -> Ren
             trace = error.get("traceback")
             # Attempts usually fail in the same way, so only the last one shows how.
             if trace and (later is None or trace != later.get("traceback")):
-                parts.append(Padding(StoredText(trace.rstrip()), (0, 0, 0, 4), expand=False))
+                text = StoredText(frames.without_own_frames(trace).rstrip())
+                parts.append(Padding(text, (0, 0, 0, 4), expand=False))
     return Group(*parts)
 
 

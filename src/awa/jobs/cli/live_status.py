@@ -14,8 +14,10 @@ from awa.core.engine import change as engine
 from awa.core.options import SEQUENTIAL_KEY
 from awa.core.settings import Settings
 from awa.core.units.estimates import roughly
-from awa.core.units.formatting import counted, plural
+from awa.core.units.formatting import counted, plural, with_zone
 from awa.jobs import live_status, origin
+from awa.jobs.cli.frames import is_own
+from awa.jobs.read import LastRetry, last_retry
 from awa.toolkit.cli.output import Output
 
 STACK_WAIT_S: Final = 10.0
@@ -39,6 +41,7 @@ class JobSituation(TypedDict):
     wait: live_status.Wait | None
     stack: live_status.HandlerStack | None
     origin: origin.Origin
+    last_retry: LastRetry | None
     line: NotRequired[KeyObstacles]
     """Only for a sequential job, or one that waits for a handler."""
 
@@ -61,7 +64,13 @@ async def read(conn: Connection, job_id: int, *, with_stack: bool) -> JobSituati
         await asyncio.sleep(STACK_POLL_S)
     wait = await live_status.wait_of(conn, job) if job["state"] == "available" else None
     came_from = await origin.origin_of(conn, job, Settings.from_env().logs_url)
-    situation: JobSituation = {"worker": worker, "wait": wait, "stack": stack, "origin": came_from}
+    situation: JobSituation = {
+        "worker": worker,
+        "wait": wait,
+        "stack": stack,
+        "origin": came_from,
+        "last_retry": await last_retry(conn, job_id),
+    }
     (obstacles,) = await run.rows(conn, "jobs/line_obstacles", {"id": job_id})
     if SEQUENTIAL_KEY in job["metadata"] or (obstacles["handler_of"] and not is_started):
         situation["line"] = cast("KeyObstacles", obstacles)
@@ -77,6 +86,10 @@ def show(out: Output, job_id: int, state: str, situation: JobSituation) -> None:
         out.say(f"It {runs} on {worker['host']}, process {worker['pid']}.")
     for sentence in origin.describe(situation["origin"]):
         out.literally(sentence)
+    if retry := situation["last_retry"]:
+        how = f", with the operation {retry['operation_id']}" if retry["operation_id"] else ""
+        at = with_zone(retry["at"].astimezone())
+        out.stored(f"It was retried by {retry['by']} at {at}{how}.")
     if obstacle := about_obstacle(job_id, situation):
         out.literally(obstacle)
     if stack is None:
@@ -88,7 +101,8 @@ def show(out: Output, job_id: int, state: str, situation: JobSituation) -> None:
         out.say("The worker found no running handler. The job waits for a slot, or has just ended.")
     else:
         out.say("stack, most recent call last", style="bold")
-        for frame in stack["frames"]:
+        frames = [frame for frame in stack["frames"] if not is_own(frame["line"])]
+        for frame in frames or stack["frames"]:
             style = "dim" if frame["library"] else None
             out.literally(f"  {frame['line']}\n    {frame['code']}", style=style)
 
