@@ -61,7 +61,7 @@ def test_correct_totals_pass_every_check(final: DemoTotals) -> None:
     ("change", "broken"),
     [
         ({"enqueued": 11}, "none lost"),
-        ({"held_when_killed": 3}, "rescued"),
+        ({"held_when_killed": 3}, "killed worker"),
         ({"forged": 2}, "handlers' own"),
         ({"move": {**MOVE, "processed": 5}}, "moved jobs"),
         ({"move": {**MOVE, "totals": {}}}, "moved jobs"),

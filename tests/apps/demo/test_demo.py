@@ -81,6 +81,7 @@ def test_demo_is_short_and_ends_with_the_next_step() -> None:
     assert (process.returncode, err) == (0, "")
     story = [line for line in out.splitlines() if " of " not in line or "/s" not in line]
     assert len(story) <= 60  # without progress; a terminal of 80 columns wraps some more
+    assert " \n" not in out
     assert story[-1].endswith("run: awa dev")
 
 

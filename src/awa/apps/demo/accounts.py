@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
+from awa.core.units.formatting import quantity
+
 # Handlers write one line per finished job to a file of their worker. If a worker dies between this
 # line and the completion, the line appears twice, because delivery is at-least-once.
 HANDLED: Final = "handled"
@@ -102,13 +104,16 @@ def checks(final: DemoTotals) -> list[tuple[str, bool]]:
     return [
         (
             (
-                f"{final.enqueued:,} jobs: {completed:,} completed, {failed:,} failed as forged, "
+                f"{final.enqueued:,} jobs: {completed:,} completed, {failed:,} failed (forged), "
                 "none lost"
             ),
             completed + failed == final.enqueued == totals["jobs"] and not totals["elsewhere"],
         ),
         (
-            f"{attempts:,} attempts: {final.retried:,} retried, {final.rescued:,} rescued",
+            (
+                f"{attempts:,} attempts: one per job, {final.retried:,} after errors, "
+                f"{final.rescued:,} after the crash"
+            ),
             ended + failed + final.retried + final.rescued == attempts and ended == completed,
         ),
         (
@@ -116,9 +121,9 @@ def checks(final: DemoTotals) -> list[tuple[str, bool]]:
             moved == restored + stayed and _adds_up(final.move) and _adds_up(final.undo),
         ),
         # More if the machine was so slow that a running worker was declared dead.
-        (f"{held:,} jobs of the killed worker were rescued", final.rescued >= held),
+        (f"the killed worker's {quantity(held)} ran again", final.rescued >= held),
         (
-            f"the handlers' own records agree: {ledger.handled:,} handled, {twice:,} of them twice",
+            f"the handlers' own logs agree: {ledger.handled:,} completed, {twice:,} of them twice",
             ledger.handled == completed and ledger.refused == failed == final.forged,
         ),
     ]

@@ -15,7 +15,7 @@ from typing import Final
 from awa.apps.client.client import AsyncClient
 from awa.apps.demo import accounts
 from awa.apps.demo.demo_output import DemoOutput
-from awa.apps.demo.load import FLOOD, PACE_VARIABLE, QUEUE, URGENT_KINDS, Plan, deliveries, jobs
+from awa.apps.demo.load import FLOOD, PACE_VARIABLE, QUEUE, URGENT_KINDS, Plan, jobs
 from awa.apps.demo.processes import Children
 from awa.batch.cli.preview import preview_page
 from awa.batch.cli.render import result_page
@@ -73,9 +73,8 @@ class Demo:
         plan = self._plan
         self._stage.step(
             "A flood blocks urgent jobs",
-            f"{plan.total:,} webhooks arrive: GitHub's {len(deliveries())} real example payloads, "
-            f"{plan.rounds} times. The first {plan.flood:,} come from one repository. Behind them "
-            f"wait {plan.urgent:,} security advisories.",
+            f"{plan.total:,} GitHub webhooks arrive, each as a job. The first {plan.flood:,} are a "
+            f"flood from one repository. {plan.urgent:,} urgent security alerts wait behind them.",
         )
         maintenance = self._children.start("maintenance", "maintenance", "run")
         source = jobs(self._secret.encode(), QUEUE, plan.numbers())
@@ -86,15 +85,19 @@ class Demo:
                     done += len(await enqueue_many(conn, chunk))
                 meter.at(done)
         worker = self._start_worker(plan.first_pace_s)
-        self._stage.say(f"Maintenance is process {maintenance}, the worker is process {worker}.")
+        self._stage.say(
+            f"Maintenance runs in process {maintenance}, and a worker in process {worker}."
+        )
         done = await self._wait("Starting", self._ended, round(plan.total * WARM_UP_SHARE))
-        self._stage.say(f"Done so far: {quantity(done)}, and {await self._urgent()} advisories.")
+        self._stage.say(
+            f"The worker has run {quantity(done)}, and {await self._urgent()} of them were urgent."
+        )
         return worker
 
     async def _move(self) -> Operation:
         self._stage.step(
-            "Move the flood to a queue with a limit",
-            "The worker keeps running. A hold lets it pass the flood before the move has ended.",
+            "Move the flood to a rate-limited queue",
+            "The worker keeps running, and skips the flood as soon as the move begins.",
         )
         self._stage.command(f"awa queue limit {SLOW_QUEUE} --rate {SLOW_JOBS_PER_S}/s")
         await self._client.set_queue_limits(SLOW_QUEUE, rate_limit=SLOW_JOBS_PER_S)
@@ -104,16 +107,17 @@ class Demo:
         async with self._client.connection() as conn:
             preview = await previews.preview(conn, "move_queue", job_filter, spec)
         brief = preview | {"sample": [], "breakdown": {"priority": {}}}
+        brief["times"] = {"before": [], "after": []}
         self._stage.page({"preview": preview}, preview_page(brief))
         self._stage.command(f"{command} --yes --watch")
         began = time.monotonic()
         move = await self._client.submit_batch_operation("move_queue", spec, job_filter)
-        done = await self._wait("Advisories", self._urgent, self._plan.urgent)
-        self._stage.say(f"After {time.monotonic() - began:.1f} s, all {done} advisories have run.")
+        done = await self._wait("Urgent jobs", self._urgent, self._plan.urgent)
+        self._stage.say(f"After {time.monotonic() - began:.1f} s, all {done} urgent jobs have run.")
         return await self._watch(move)
 
     async def _kill(self, worker: int) -> int:
-        self._stage.step("Kill the worker", "It gets no chance to finish its jobs.")
+        self._stage.step("Kill the worker", "It dies in the middle of its jobs, as in a crash.")
         await self._wait("Waiting", self._held, 1)  # it may be between two claims
         self._stage.command(f"kill -9 -- -{worker}")
         self._children.kill("worker")
@@ -121,7 +125,7 @@ class Demo:
         held = await self._held()
         self._start_worker(SECOND_WORKER_PACE_S)
         self._stage.say(
-            f"It held {quantity(held)}. A faster worker starts, and gets them after {STALE_S:g} s."
+            f"It leaves {quantity(held)} unfinished. A new worker takes over after {STALE_S:g} s."
         )
         return held
 
@@ -134,8 +138,8 @@ class Demo:
 
     async def _account(self, move: Operation, undo: Operation, held: int) -> bool:
         self._stage.step(
-            "Account for every job",
-            "Some jobs have a forged signature, and some fail once, on purpose.",
+            "Check that no job is lost",
+            "Some jobs fail once on purpose. Those with a forged signature fail permanently.",
         )
         async with self._client.connection() as conn:
             totals = await run.row(conn, "demo/demo_totals", {"slow": SLOW_QUEUE})
@@ -160,7 +164,8 @@ class Demo:
             await asyncio.sleep(POLL_INTERVAL_S)
             self._children.check()
             row = await self._client.get_batch_operation(row["id"])
-        self._stage.page({"operation": row}, result_page(row, None, ()))
+        brief = row | {"undo_of": None}  # the command above names the operation
+        self._stage.page({"operation": row}, result_page(brief, None, ()))
         return row
 
     async def _wait(self, label: str, count: Callable[[], Awaitable[int]], goal: int) -> int:

@@ -282,8 +282,8 @@ def pace(operation: Operation) -> str:
 def prefetched(jobs: int) -> str:
     """Return the sentence about the jobs that a hold may take back from workers."""
     return (
-        f"Up to {quantity(jobs, 'more job')} can be changed, because the hold takes back the "
-        "claimed jobs that haven't started. Those that run stay unchanged, also in later attempts."
+        "A job that is listed as running may still be waiting inside a worker. If so, it is "
+        f"changed too (at most {quantity(jobs, 'more job')})."
     )
 
 
