@@ -298,6 +298,8 @@ async def _explained(
         warnings = await remarks.about(target, job_filter, without=gaps)
     is_empty = is_first and not rows and results.progress is None
     hints = await history.hints(target, job_filter, without=gaps) if is_empty else []
+    if rows and history.has_period(job_filter):
+        warnings += await history.coverage(target, job_filter, without=gaps)
     return replace(results, error=error, warnings=warnings, hints=hints)
 
 

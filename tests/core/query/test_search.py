@@ -220,9 +220,9 @@ def test_invalid_terms_get_a_suggestion(text: str, word: str, suggestion: str | 
 
 
 def test_suggestion_keeps_the_other_terms() -> None:
-    first, second = refused("queu:a kind:b stat:c tag:d")
-    assert first["suggestion"] == "queue:a kind:b stat:c tag:d"
-    assert second["suggestion"] == "queu:a kind:b state:c tag:d"
+    first, second = refused("queu:a kind:b stat:failed tag:d")
+    assert first["suggestion"] == "queue:a kind:b stat:failed tag:d"
+    assert second["suggestion"] == "queu:a kind:b state:failed tag:d"
 
 
 def test_search_text_has_a_maximum_length() -> None:

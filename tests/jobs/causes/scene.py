@@ -15,7 +15,7 @@ def invoice(n, tenant=None, **args):
     return new_job("send_invoice", text, "billing", tags=[f"tenant:{tenant}"])
 
 
-async def attempt(conn, jobs, fails, *, release=None, outcome="failed"):
+async def attempt(conn, jobs, fails, *, release=None, outcome="failed", error=ERROR):
     """Run new jobs in a release. Those fail for which `fails(job)` is true."""
     world = await World.on(conn)
     await conn.execute(
@@ -25,7 +25,7 @@ async def attempt(conn, jobs, fails, *, release=None, outcome="failed"):
     bad = {one.job_id for one, job in zip(inserted, jobs, strict=True) if fails(job)}
     while claimed := await world.claim(1000, "billing"):
         if failing := [one for one in claimed if one.job_id in bad]:
-            await world.finish(failing, outcome, error=ERROR, delay_s=3600.0)
+            await world.finish(failing, outcome, error=error, delay_s=3600.0)
         if good := [one for one in claimed if one.job_id not in bad]:
             await world.finish(good)
     return world

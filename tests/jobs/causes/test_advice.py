@@ -39,43 +39,27 @@ async def test_recovered_jobs_are_neither_held_nor_retried(conn, client, monkeyp
     assert finding["retry"]
 
 
-async def test_release_without_workers_is_paused_only_while_its_jobs_fail(conn, client):
-    healthy = await run_jobs(conn, 60, release="1")
-    await run_jobs(conn, 40, fail=True, release="2")
+async def test_release_is_paused_only_while_it_has_workers(conn, client):
+    await run_jobs(conn, 20, fail=True, release="2")
+    await run_jobs(conn, 60, release="1")
+    await run_jobs(conn, 20, fail=True, release="2")
+    (finding,) = (await client.explain_failures())["findings"]
+    assert (finding["release"], finding["hold"]) == ("2", None)
     await conn.execute(STOP_WORKERS)
     (finding,) = (await client.explain_failures())["findings"]
-    assert finding["release"] == "2"
-    assert "no live worker" in finding["caveat"]
-    await recover(healthy)
-    (finding,) = (await client.explain_failures())["findings"]
-    assert finding["release"] is None
-    assert (await client.explain_failures("release:2"))["release"] is None
+    assert (finding["release"], finding["caveat"]) == (None, "The release has no live worker.")
 
 
-@pytest.mark.parametrize(
-    ("mails", "words"),
-    [
-        (80, "100 % of the failures do, against 40 % of the successes (both are weighted"),
-        (10, "charge, against 40 %"),
-    ],
-)
-async def test_healed_outage_has_supporting_figures_and_follows_a_live_cause(
-    conn, client, mails, words
-):
-    await run_jobs(conn, 30, release="1")
+async def test_healed_failures_have_supporting_figures_and_follow_a_live_cause(conn, client):
     world = await run_jobs(conn, 40, "charge", fail=True, release="1")
-    await run_jobs(conn, 30, release="1")
+    await run_jobs(conn, 60, release="1")
     await recover(world)
-    await run_jobs(conn, mails, fail=True, release="2")
+    await run_jobs(conn, 40, fail=True, release="2")
+    await run_jobs(conn, 10, release="1")
+    await run_jobs(conn, 40, fail=True, release="2")
     live, healed = (await client.explain_failures())["findings"]
     assert live["release"] == "2"
-    assert words in healed["sentence"]
-
-
-async def test_period_without_successes_suggests_an_earlier_start(conn, client):
-    start = await (await run_jobs(conn, 5)).now()
-    await run_jobs(conn, 5, fail=True)
-    assert "starts earlier" in (await client.explain_failures(since=start))["verdict"]
+    assert "100 % of the failures do, against 36 % of the successes" in healed["sentence"]
 
 
 async def test_summary_keeps_the_seconds_and_says_how_it_counts(conn, client):

@@ -89,12 +89,49 @@ def test_tenant_is_not_blamed_for_being_busy_during_an_outage():
         assert findings(seed, lambda j: 0.45 < j["at"] < 0.55, jobs=1500, make=make) == []
 
 
-def test_deploy_that_replaced_all_workers_is_found_with_a_caveat():
+def test_deploy_that_replaced_all_workers_is_not_blamed():
     def make(random, at):
         return job(random, at, release="1.5.0" if at > 0.7 else "1.4.0", kind="send")
 
-    (found,) = findings(1, lambda j: 0.15 if j["release"] == "1.5.0" else 0, jobs=1500, make=make)
-    assert (found.traits, found.failure_share, found.is_concurrent) == ((NEW,), 1, False)
+    assert findings(1, lambda j: 0.15 * (j["release"] == "1.5.0"), jobs=1500, make=make) == []
+
+    def is_bad(j):
+        return j["release"] == "1.5.0" and j["tenant"] in ("acme", "t5")
+
+    found = findings(1, is_bad, jobs=1500, make=make)
+    assert {one.traits[0].value for one in found} == {"tenant:acme", "tenant:t5"}
+    assert {one.release for one in found} == {None}
+
+
+@pytest.mark.parametrize(
+    ("outages", "share"),
+    [
+        ([(0.8, 1)], 0.6),
+        ([(0.8, 1)], 0.95),
+        ([(0.8, 1)], 1),
+        ([(0.4, 0.5)], 0.6),
+        ([(0.2, 0.26), (0.7, 0.76)], 0.6),
+    ],
+)
+@pytest.mark.parametrize(
+    "busy", [{"tenant": "acme"}, {"kind": "sync"}, {"release": "2"}, {"flags": [True] * 8}]
+)
+def test_nothing_that_is_common_only_during_an_outage_is_blamed(busy, outages, share):
+    def is_down(at):
+        return any(start < at < end for start, end in outages)
+
+    def make(random, at):
+        return job(random, at, **(busy if is_down(at) and random.random() < share else {}))
+
+    for seed in range(2):
+        assert traits(findings(seed, lambda j: is_down(j["at"]), make=make)) == set(), seed
+
+
+@pytest.mark.parametrize(("duration_s", "expected"), [(0.5, set()), (2, {(ACME,)})])
+def test_success_during_a_failing_attempt_is_of_the_same_time(duration_s, expected):
+    succeeded = [Attempt(False, 9, "k", "q")] * 40
+    failed = [Attempt(True, 10, "k", "q", [ACME], duration_s=duration_s)] * 10
+    assert traits(contrasts(succeeded + failed)) == expected
 
 
 def test_unread_arguments_do_not_count_as_missing():
@@ -112,7 +149,6 @@ def test_shares_are_those_of_the_kinds_that_fail():
     succeeded = some(8, False, "send", [ACME]) + some(192, False, "send") + some(500, False, "x")
     (found,) = contrasts(failed + succeeded)
     assert (found.traits, found.failure_share, found.success_share) == ((ACME,), 0.97, 0.04)
-    assert found.is_concurrent
 
 
 def test_p_value_is_never_below_the_exact_one():

@@ -43,9 +43,10 @@ async def run_again(world, *, recovering=0, error=ERROR):
 
 
 async def bad_deploy(conn):
-    """Release 1 works, and 40 jobs fail on release 2. Returns the time after that."""
+    """Release 1 works, and 40 jobs fail on release 2 beside it. Returns the time after that."""
+    await deploy(conn, "2", failing=20, succeeding=5)
     await deploy(conn, "1", succeeding=60)
-    return await (await deploy(conn, "2", failing=40, succeeding=10)).now()
+    return await (await deploy(conn, "2", failing=20, succeeding=5)).now()
 
 
 def blamed(explanation):
@@ -166,7 +167,7 @@ async def test_another_error_on_the_other_release_does_not_excuse_the_guilty_one
 async def test_outage_that_heals_on_the_same_release_is_not_blamed_on_it(conn, client):
     await deploy(conn, "1", succeeding=120)
     await run_again(await deploy(conn, "2", failing=40), recovering=40)
-    assert blamed(await client.explain_failures()) == ["2"]  # every first attempt has failed
+    assert blamed(await client.explain_failures()) == []
     await deploy(conn, "2", succeeding=40)
     assert blamed(await client.explain_failures()) == []
 

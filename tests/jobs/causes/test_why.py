@@ -48,18 +48,18 @@ async def test_tenant_that_fails_in_one_release_is_found(conn, client, monkeypat
     assert (retried.states, retried.failed_at_gte) == (["failed", "retryable"], found["since"])
 
 
-async def test_bad_release_is_paused_instead_of_holding_its_kinds(conn, client):
+async def test_release_and_tenant_of_the_search_are_not_blamed(conn, client):
     await acme_fails(conn, release="1.5.0")
     found = await client.explain_failures({"release": "1.5.0", "tag": "tenant:acme"})
-    assert (found["hold"], found["release"]) == (None, "1.5.0")
+    assert (found["hold"], found["release"]) == (None, None)
 
 
-async def test_noise_gives_no_finding_but_a_next_step(conn, client):
+async def test_noise_gives_no_finding_and_no_hold(conn, client):
     random = Random(1)
     jobs = [invoice(n, plan=random.choice("abc")) for n in range(300)]
     await attempt(conn, jobs, lambda _: random.random() < 0.2)
     found = await client.explain_failures()
-    assert (found["findings"], found["hold"]) == ([], "kind:send_invoice")
+    assert (found["findings"], found["hold"]) == ([], None)
     assert found["verdict"].startswith("Nothing stands out")
 
 
@@ -89,7 +89,7 @@ async def test_search_selects_the_failures_and_the_same_work_among_successes(con
     assert found["findings"][0]["hold"] == "tag:tenant:acme"
     alone = await client.explain_failures({"tag": "tenant:acme"})
     assert (alone["successes"], alone["findings"]) == (0, [])
-    assert "has succeeded" in alone["verdict"]
+    assert "All fail alike" in alone["verdict"]
     none = await client.explain_failures({"tag": "tenant:globex"})
     assert (none["failures"], none["hold"], none["retry"]) == (0, None, None)
 
@@ -107,7 +107,6 @@ async def test_old_failures_are_explained_only_while_there_are_no_recent_ones(co
     assert (await client.explain_failures())["failures"] == 20
     both = await client.explain_failures(since="6h")
     assert both["failures"] == 50
-    assert "30 of the failures happened before the oldest success" in both["summary"]
 
 
 async def test_sample_is_limited_and_says_so(conn, client, monkeypatch):
@@ -186,12 +185,13 @@ async def test_fleet_compares_within_each_database(two):
 
 async def test_weighted_share_is_named_beside_the_plain_count(conn, client, api, console, awa):
     """Acme has 2 of the 100 successful invoices, and all 50 successful mails."""
+    await attempt(conn, [invoice(n, "acme") for n in range(10)], is_of("acme"))
     await attempt(
         conn, [invoice(n, "hooli" if n % 50 else "acme") for n in range(100)], lambda _: False
     )
     mails = [new_job("send_mail", "{}", "billing", tags=["tenant:acme"])] * 50
     await attempt(conn, mails, lambda _: False)
-    await attempt(conn, [invoice(n, "acme") for n in range(20)] + mails[:5], is_of("acme"))
+    await attempt(conn, [invoice(n, "acme") for n in range(10, 20)] + mails[:5], is_of("acme"))
     (finding,) = (await client.explain_failures())["findings"]
     assert finding["success_share"] == pytest.approx((20 * 0.02 + 5 * 1) / 25)
     sentence = finding["sentence"]

@@ -570,6 +570,8 @@ class Client:
     ) -> list[Group]:
         """Count the matching jobs, grouped by a value.
 
+        If retention has deleted jobs of the filter's period, a log warning says what is covered.
+
         Args:
             filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter`, or a mapping of
                 its fields. None counts all jobs.

@@ -183,10 +183,10 @@ def subject_of(spec: Mapping[str, Any], filter: Mapping[str, Any], value: str | 
     return f"the queue {filter['queue']}" if filter.get("queue") else "the matching jobs"
 
 
-def one_line(value: str) -> str:
+def one_line(value: str, max_chars: int = SHOWN_MAX_CHARS) -> str:
     """Return a value as one short line, with its control characters escaped."""
     text = "".join(char if char.isprintable() else repr(char)[1:-1] for char in value) or '""'
-    return text if len(text) <= SHOWN_MAX_CHARS else f"{text[: SHOWN_MAX_CHARS - 1]}…"
+    return text if len(text) <= max_chars else f"{text[: max_chars - 1]}…"
 
 
 def effect_words(action: str, spec: Mapping[str, Any], subject: str) -> str:

@@ -117,8 +117,9 @@ async def list_jobs(
 async def count_jobs(request: Request) -> Response:
     """Count the matching jobs by state. A `state` in the filter is ignored.
 
-    If nothing matches, the header `Awa-Warnings` may have a JSON list of remarks about names that
-    don't exist. Only while databases of a fleet are left out, `unreachable` has their errors.
+    The header `Awa-Warnings` may have a JSON list of remarks: what the counts cover if retention
+    has deleted jobs, and unknown names if nothing matches. Only while databases of a fleet are left
+    out, `unreachable` has their errors.
     """
     async with target_of(request, Use.SEARCH) as target:
         job_filter = await from_query(request, target)
@@ -128,6 +129,8 @@ async def count_jobs(request: Request) -> Response:
             if any(count.jobs for count in counts.values())
             else await remarks.about(target, job_filter, without=unreachable(request))
         )
+        all_states = job_filter.model_copy(update={"state": None})
+        warnings[:0] = await history.coverage(target, all_states, without=unreachable(request))
     bounds = {state: Count(count.jobs, "at_least") for state, count in counts.items()}
     response = with_etag(request, with_gaps(request, bounds) if unreachable(request) else counts)
     if warnings:  # not in the body, where programs expect only states

@@ -239,6 +239,7 @@ def attempts_of(
             kind=row["kind"],
             queue=row["queue"],
             traits=traits,
+            duration_s=row["duration_s"] or 0.0,
             database=database,
             has_args=isinstance(row["args"], dict),
             has_runtime=row["has_runtime"],

@@ -1,7 +1,7 @@
 """`awa job count` and `awa why`."""
 
-from collections.abc import Iterator
-from typing import Annotated, Final
+from collections.abc import Iterator, Mapping
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -12,7 +12,7 @@ from awa.core.query.rule_values import one_line
 from awa.core.units.formatting import counted, quantity, share
 from awa.jobs.causes import groups
 from awa.jobs.causes.groups import Groups
-from awa.jobs.causes.period import Period, read_period
+from awa.jobs.causes.period import read_period
 from awa.jobs.causes.remedies import Remedy
 from awa.jobs.causes.why import Explanation, explain
 from awa.toolkit.cli.activity import activity
@@ -63,14 +63,18 @@ def count(
 
 
 def _show_groups(out: Output, counts: Groups) -> None:
+    def whole(group: groups.Group) -> Mapping[str, Any]:
+        return {**group, "jobs": groups.count_of(counts, group)}
+
     lines = [
         {
             "value": groups.label(group["value"]),
-            "jobs": counted(groups.count_of(counts, group)),
-            "share": share(group["jobs"], counts["jobs"]),
-            "error": one_line(group.get("error") or " "),
+            "jobs": counted(part["jobs"]),
+            "share": share(part["jobs"].jobs, counts["jobs"]),
+            "error": one_line(part.get("error") or " "),
         }
         for group in counts["items"]
+        for part in group.get("variants") or [whole(group)]
     ]
     columns = [
         Column("value", counts["by"].upper()),
@@ -81,7 +85,7 @@ def _show_groups(out: Output, counts: Groups) -> None:
     if lines:
         out.listing(lines, columns, empty="")
     out.say(f"Total: {counted(groups.count_of(counts), 'job')}.")
-    if more := counts["values"] - len(lines):
+    if more := counts["values"] - len(counts["items"]):
         out.say(f"To see {quantity(more, 'more value')}, raise --limit.", style="dim")
     if note := groups.estimate_note(counts):
         out.warn([f"{note} To count all, add --exact."])
@@ -107,7 +111,6 @@ def why(
     """
     job_filter = read_search(context, words)
     period = read_period(since, until, None)
-    is_recent = period.within_search(job_filter) == Period()
 
     async def work(session: Session) -> None:
         async with activity(session.out, "Comparing jobs"):
@@ -120,23 +123,21 @@ def why(
             session.out.json(remarks.added(explanation, warnings))
         else:
             session.out.warn(warnings)
-            _show_explanation(session.out, explanation, is_recent=is_recent)
+            _show_explanation(session.out, explanation)
 
     run(context, work)
 
 
-def _show_explanation(out: Output, explanation: Explanation, *, is_recent: bool) -> None:
+def _show_explanation(out: Output, explanation: Explanation) -> None:
     def offer(remedy: Remedy) -> None:
         for title, command in _steps(remedy):
             out.say(f"  {title}")
             out.suggest("    ", command, style="cyan")
 
-    out.say(explanation["summary"])
+    out.stored(explanation["summary"])
     if explanation["verdict"]:
         out.say("")
         out.say(explanation["verdict"], style="bold")
-        if is_recent and explanation["until"] is None:
-            out.say("  To include earlier attempts, add --since 6h.")
         offer(explanation)
     for finding in explanation["findings"]:
         out.say("")
@@ -144,8 +145,6 @@ def _show_explanation(out: Output, explanation: Explanation, *, is_recent: bool)
         if finding["caveat"]:
             out.warn([f"  {finding['caveat']}"])
         offer(finding)
-    if any(remedy["retry"] for remedy in (explanation, *explanation["findings"])):
-        out.say("If the fix edits the jobs, take the retry from the report of that edit.")
 
 
 def _steps(remedy: Remedy) -> Iterator[tuple[str, Command]]:

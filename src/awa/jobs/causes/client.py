@@ -14,7 +14,7 @@ from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
 
 if TYPE_CHECKING:
-    from awa.core.query.advising import remarks
+    from awa.core.query.advising import history, remarks
     from awa.core.query.filter import JobFilter
     from awa.jobs.causes import grouping_advice, groups, period, why
     from awa.jobs.causes.groups import Group
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from awa.toolkit import selection
 else:
     selection = lazy.module("awa.toolkit.selection")
+    history = lazy.module("awa.core.query.advising.history")
     remarks = lazy.module("awa.core.query.advising.remarks")
     grouping_advice = lazy.module("awa.jobs.causes.grouping_advice")
     JobFilter = lazy.hint("awa.core.query.filter", "JobFilter")
@@ -44,6 +45,8 @@ class CauseMethods(ClientBase):
         exact: bool = False,
     ) -> list[Group]:
         """Count the matching jobs, grouped by a value.
+
+        If retention has deleted jobs of the filter's period, a log warning says what is covered.
 
         Args:
             filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter`, or a mapping of
@@ -83,12 +86,14 @@ class CauseMethods(ClientBase):
         # An empty list can't say that it comes from a sample.
         if not counts["items"] and counts["is_sample"]:
             counts = await count(exact=True)
+        unreachable = counts.get("unreachable", ())
         if isinstance(filter, str):
-            unreachable = counts.get("unreachable", ())
             warnings = await grouping_advice.about_groups(
                 self._databases, job_filter, counts, mask=mask, without=unreachable
             )
             remarks.log(warnings)
+        elif history.has_period(job_filter):  # without one, it asks for the stored jobs
+            remarks.log(await history.coverage(self._databases, job_filter, without=unreachable))
         items = counts["items"]
         return merge.Listed(items, counts["unreachable"]) if "unreachable" in counts else items
 

@@ -9,9 +9,9 @@ A set of attempts is an integer with one bit for each of them.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Hashable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from math import ceil, exp, inf, lgamma, log, sqrt
+from math import ceil, exp, inf, lgamma, log, nextafter, sqrt
 from typing import Final, NamedTuple
 
 # The greatest probability that pure noise gives a finding.
@@ -25,8 +25,10 @@ KEPT_MIN_SHARE: Final = 0.9
 FINDINGS_MAX_COUNT: Final = 5
 TRAITS_MAX_COUNT: Final = 3
 TESTED_MAX_TRAITS: Final = 10
-# Attempts ran at about the same time if no more successes than this are between them.
-PERIOD_SUCCESSES: Final = 30
+# Attempts are reported in batches, so those that end this soon after a failure ran beside it.
+SAME_TIME_S: Final = 60.0
+# The greatest p-value with which the attempts of the same time confirm a finding.
+CONFIRMING_MAX_P: Final = 0.05
 
 # If several traits fit equally well, this order decides which one is reported.
 _SORTS: Final = ("context", "tags", "arg", "release", "kind", "queue")
@@ -56,6 +58,7 @@ class Attempt:
     queue: str
     traits: Iterable[Trait] = ()
     """Its scope, its tags, its release and its arguments."""
+    duration_s: float = 0.0
     database: str = ""
     has_args: bool = True
     is_alike: bool = True
@@ -83,7 +86,7 @@ class Attempt:
 
 @dataclass(frozen=True, slots=True)
 class Contrast:
-    """Traits that stand out together. `is_concurrent`: also among attempts of the same time."""
+    """Traits that stand out together. Other jobs have succeeded at the same time."""
 
     traits: tuple[Trait, ...]
     failure_share: float
@@ -92,7 +95,8 @@ class Contrast:
     success_counts: tuple[int, int]
     """Without weights: the successes with these traits, and all successes."""
     p_value: float
-    is_concurrent: bool
+    release: str | None
+    """The release among the traits, if the same jobs succeeded on another at the same time."""
     tested_shares: tuple[float, float] | None
     """The two shares among the tested attempts, if those among all attempts hide the difference."""
     own_failures: Sequence[Attempt]
@@ -111,13 +115,6 @@ class _Table(NamedTuple):
     succeeded_without: int
 
 
-class _Design(NamedTuple):
-    """The groups of comparable attempts, and the same groups divided by time."""
-
-    strata: list[int]
-    periods: list[int]
-
-
 def contrasts(attempts: Iterable[Attempt]) -> list[Contrast]:
     """Return what stands out. Each finding is about attempts that earlier ones don't explain."""
     sample = _Sample(sorted(attempts, key=lambda attempt: attempt.at_s))
@@ -125,15 +122,29 @@ def contrasts(attempts: Iterable[Attempt]) -> list[Contrast]:
     unexplained = sample.everything
     # Kinds and queues come last, for the failures that no other trait explains.
     for are_places in (False, True):
-        candidates = [trait for trait in sample.having if (trait.sort in PLACES) is are_places]
-        while len(findings) < FINDINGS_MAX_COUNT:
-            first = sample.strongest(candidates, unexplained, sample.failures_min)
+        candidates = [
+            trait
+            for trait in sample.having
+            if (trait.sort in PLACES) is are_places
+            # A release that ran alone would cover the failures that other traits explain.
+            and (trait.by != "release" or sample.fails_alone([trait], unexplained))
+        ]
+        suspects: list[tuple[list[Trait], float, int]] = []
+        others = unexplained
+        while len(findings) + len(suspects) < FINDINGS_MAX_COUNT:
+            first = sample.strongest(candidates, others, sample.failures_min)
             if first is None:
                 break
             trait, p_value = first
-            traits = sample.refined(trait, unexplained)
-            findings.append(sample.described(traits, p_value, unexplained))
-            unexplained &= ~sample.with_all(traits)
+            traits = sample.refined(trait, others)
+            suspects.append((traits, p_value, others))
+            others &= ~sample.with_all(traits)
+        # No suspect is compared with another, so two tenants that fail together are both found.
+        for traits, p_value, among in suspects:
+            tested = [trait for trait in traits if (trait.sort in PLACES) is are_places]
+            if sample.fails_alone(tested or traits, others | sample.with_all(traits) & among):
+                findings.append(sample.described(traits, p_value, among))
+                unexplained &= ~sample.with_all(traits)
     return sorted(findings, key=_rank)
 
 
@@ -178,10 +189,8 @@ class _Sample:
         }
         tested = sum(bits.bit_count() >= self.failures_min for bits in self.having.values())
         self._tests = max(1, tested)
-        self._alike = _design(
-            attempts, [(a.database, a.kind, a.queue) if a.is_alike else None for a in attempts]
-        )
-        self._any = _design(attempts, [a.database if a.is_any else None for a in attempts])
+        self._alike = _strata((a.database, a.kind, a.queue) if a.is_alike else () for a in attempts)
+        self._any = _strata((a.database,) if a.is_any else () for a in attempts)
 
     def with_all(self, traits: Iterable[Trait]) -> int:
         """Return the attempts that have all of these traits."""
@@ -200,13 +209,12 @@ class _Sample:
                 continue
             compared = self._release_evidence(trait, among) if trait.by == "release" else among
             tables = self._tables([trait], compared)
-            concordant, discordant = _odds(tables)
-            if concordant > ODDS_MIN_RATIO * discordant:
+            if _multiplies_odds(tables):
                 order = (-round(_z_score(tables), 6), _SORTS.index(trait.sort), repr(trait))
                 scored.append((order, trait, tables))
         for _, trait, tables in sorted(scored)[:TESTED_MAX_TRAITS]:
             p_value = _p_value(tables) * self._tests
-            if p_value <= FALSE_FINDING_RATE and not self._is_coincidence(trait, among):
+            if p_value <= FALSE_FINDING_RATE:
                 return trait, p_value
         return None
 
@@ -216,10 +224,14 @@ class _Sample:
         failures = (self.with_all(traits) & self.failed & among).bit_count()
         failures_min = max(self.failures_min, KEPT_MIN_SHARE * failures)
         while len(traits) < TRAITS_MAX_COUNT:
-            more = self.strongest(self.having, self.with_all(traits) & among, failures_min)
+            among &= self.with_all(traits)
+            more = self.strongest(self.having, among, failures_min)
             if more is None:
                 break
             next_trait, _ = more
+            # A release says when the jobs began to fail, even if no other release ran beside it.
+            if next_trait.by != "release" and not self.fails_alone([next_trait], among):
+                break
             traits.append(next_trait)
         for trait in list(traits):  # drop a trait that others imply, such as a tenant's region
             others = [other for other in traits if other != trait]
@@ -242,16 +254,51 @@ class _Sample:
         is_evident = of_failures * (1 - of_successes) > (
             ODDS_MIN_RATIO * of_successes * (1 - of_failures)
         )
+        release = [trait for trait in traits if trait.by == "release"]
+        same_work = among & self.with_all(set(traits) - set(release))
         return Contrast(
             tuple(traits),
             of_failures,
             of_successes,
             self._success_counts(traits),
             p_value,
-            _p_value(self._tables(traits, among, by_time=True)) <= FALSE_FINDING_RATE,
+            str(release[0].value) if release and self.fails_alone(release, same_work) else None,
             None if is_evident else self._tested_shares(traits, among),
             [attempt for _, attempt in self._members(found & among)],
         )
+
+    def fails_alone(self, traits: list[Trait], among: int) -> bool:
+        """Return whether other attempts succeeded while those with these traits failed.
+
+        The middle half of the failures comes first, because it leaves out stray failures and the
+        successes at both ends of an outage. The time is widened while too few others ran.
+        """
+        own = self.with_all(traits) & among
+        failures = [attempt for _, attempt in self._members(own & self.failed)]
+        if not failures:
+            return False
+        quartiles = [failures[n * (len(failures) - 1) // 4] for n in range(5)]
+        first, early, middle, late, last = (failure.at_s for failure in quartiles)
+        strata = self._any if _has_place(traits) else self._alike
+        among &= sum(stratum for stratum in strata if stratum & own & self.failed)
+        first = min(first, middle - quartiles[2].duration_s)
+        # If others failed just before, the outage began with them.
+        succeeded = (attempt.at_s for _, attempt in self._members(among & ~self.failed))
+        first = nextafter(max((at for at in succeeded if at < first), default=-inf), inf)
+        spans = [(early, late), (first, last)]
+        successes = (attempt for _, attempt in self._members(own & ~self.failed))
+        if not any(success.at_s > last and success.job_attempts == 1 for success in successes):
+            spans.append((first, last + SAME_TIME_S))
+        halves = [(early, middle), (middle, late)]  # the middle can lie between two outages
+        for start, end in (*halves, *spans):
+            during = _bits(i for i, attempt in self._members(among) if start <= attempt.at_s <= end)
+            tables = self._tables(traits, during)
+            if not _multiplies_odds(tables):
+                if (during & self.failed & ~own).bit_count() >= FAILURES_MIN_COUNT:
+                    return False
+            elif (start, end) in spans and _p_value(tables) <= CONFIRMING_MAX_P:
+                return True
+        return False
 
     def _success_counts(self, traits: list[Trait]) -> tuple[int, int]:
         """Return how many successes have these traits, and how many were examined for them."""
@@ -282,12 +329,7 @@ class _Sample:
         A job counts once, so a release on which the same jobs fail as well would look healthy.
         Successes on unknown workers are left out too, because they may be the release's own.
         """
-        own = [attempt for _, attempt in self._members(self.having[release] & among)]
-        if _was_outage(own):
-            side_by_side = self._tables([release], among, by_time=True)
-            if _p_value(side_by_side) > FALSE_FINDING_RATE:
-                return 0
-        failures = [attempt for attempt in own if attempt.has_failed]
+        failures = [one for _, one in self._members(self.having[release] & among & self.failed)]
         elsewhere = Counter(other for failure in failures for other in failure.also_failed_on)
         no_better = {other for other, jobs in elsewhere.items() if 2 * jobs > len(failures)}
         return _bits(
@@ -300,25 +342,16 @@ class _Sample:
         """Yield the attempts of a set with their positions, the oldest first."""
         return ((i, attempt) for i, attempt in enumerate(self._attempts) if attempts >> i & 1)
 
-    def _is_coincidence(self, trait: Trait, among: int) -> bool:
-        """Return whether the other attempts of the same time failed about as often.
-
-        That is an outage during which the trait was common. With few others, nothing is known.
-        """
-        concordant, discordant = _odds(self._tables([trait], among, by_time=True))
-        return concordant + 2 < 2 * discordant
-
     def _known(self, traits: Iterable[Trait]) -> int:
         """Return the attempts of which it is known whether they have these traits."""
         return self._with_args if any(trait.sort == "arg" for trait in traits) else self.everything
 
-    def _tables(self, traits: list[Trait], among: int, *, by_time: bool = False) -> list[_Table]:
+    def _tables(self, traits: list[Trait], among: int) -> list[_Table]:
         """Return the tables of the strata that have both failures and successes."""
-        design = self._any if _has_place(traits) else self._alike
         having = self.with_all(traits)
         among = among & self._known(traits)
         tables = []
-        for stratum in design.periods if by_time else design.strata:
+        for stratum in self._any if _has_place(traits) else self._alike:
             failed = stratum & among & self.failed
             succeeded = stratum & among & ~self.failed
             if failed and succeeded:
@@ -327,68 +360,24 @@ class _Sample:
         return tables
 
 
-def _was_outage(attempts: Sequence[Attempt]) -> bool:
-    """Return whether the failures among a release's attempts ended while it kept running.
-
-    Most failed jobs have then completed on the same release, and more new jobs have succeeded since
-    than chance explains. A release that fails at random meets only the first condition.
-    """
-    failures = [attempt for attempt in attempts if attempt.has_failed]
-    recovered = [
-        failure
-        for failure in failures
-        if failure.job_state == "completed" and failure.last_release == failure.release
-    ]
-    if 2 * len(recovered) <= len(failures):
-        return False
-    places = {(failure.database, failure.kind, failure.queue) for failure in recovered}
-    successes = [
-        attempt
-        for attempt in attempts
-        if not attempt.has_failed
-        and attempt.job_attempts == 1
-        and (attempt.database, attempt.kind, attempt.queue) in places
-    ]
-    later = sum(success.at_s > recovered[-1].at_s for success in successes)
-    success_rate = len(successes) / (len(successes) + len(recovered))
-    return success_rate**later <= FALSE_FINDING_RATE
-
-
 def _bits(positions: Iterable[int]) -> int:
     return sum(1 << position for position in positions)
 
 
-def _design(attempts: Sequence[Attempt], keys: Sequence[Hashable | None]) -> _Design:
-    """Group attempts by their keys. An attempt whose key is None is left out."""
-    strata: dict[Hashable, list[int]] = defaultdict(list)
+def _strata(keys: Iterable[tuple[str, ...]]) -> list[int]:
+    """Group attempts by their keys. An attempt whose key is empty is left out."""
+    strata: dict[tuple[str, ...], int] = defaultdict(int)
     for i, key in enumerate(keys):
-        if key is not None:
-            strata[key].append(i)
-    periods = [period for positions in strata.values() for period in _periods(attempts, positions)]
-    return _Design([_bits(positions) for positions in strata.values()], periods)
+        if key:
+            strata[key] |= 1 << i
+    return list(strata.values())
 
 
-def _periods(attempts: Sequence[Attempt], positions: list[int]) -> Iterator[int]:
-    """Divide attempts by time, so that each period has successes to compare with."""
-    remaining = sum(not attempts[i].has_failed for i in positions)
-    period = successes = 0
-    for i in positions:
-        period |= 1 << i
-        successes += not attempts[i].has_failed
-        if successes == PERIOD_SUCCESSES and remaining >= 2 * PERIOD_SUCCESSES:
-            yield period
-            period = 0
-            successes = 0
-            remaining = remaining - PERIOD_SUCCESSES
-    yield period
-
-
-def _odds(tables: Sequence[_Table]) -> tuple[float, float]:
-    """Return the numerator and the denominator of the Mantel-Haenszel odds ratio."""
-    return (
-        sum(table.failed_with * table.succeeded_without / sum(table) for table in tables),
-        sum(table.failed_without * table.succeeded_with / sum(table) for table in tables),
-    )
+def _multiplies_odds(tables: Sequence[_Table]) -> bool:
+    """Return whether the Mantel-Haenszel odds ratio is above `ODDS_MIN_RATIO`."""
+    concordant = sum(a * d / (a + b + c + d) for a, b, c, d in tables)
+    discordant = sum(b * c / (a + b + c + d) for a, b, c, d in tables)
+    return concordant > ODDS_MIN_RATIO * discordant
 
 
 def _z_score(tables: Sequence[_Table]) -> float:

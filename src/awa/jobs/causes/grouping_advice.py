@@ -8,7 +8,7 @@ from typing import Final
 from awa.core.context import KEY as CONTEXT_KEY
 from awa.core.db.run import Row
 from awa.core.errors import TooSlow, ValidationError
-from awa.core.query.advising import remarks
+from awa.core.query.advising import history, remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.paths import METADATA_FIELDS, NOUNS, is_internal
 from awa.core.query.redaction.masking import Mask
@@ -33,11 +33,13 @@ async def about_groups(
     without: Collection[str],
 ) -> list[str]:
     """Return the warnings of a count. `without` names databases that are unreachable."""
+    coverage = await history.coverage(target, job_filter, without=without)
     if not counts["items"]:
-        return await remarks.about(target, job_filter, without=without)
+        return [*await remarks.about(target, job_filter, without=without), *coverage]
+    warnings = [*job_filter.warnings(), *coverage]
     by = counts["by"]
     if counts["values"] > 1 or counts["items"][0]["value"] is not None or by in groups.NAMED:
-        return job_filter.warnings() + ([_POSITIONAL] if groups.is_positional(by, mask) else [])
+        return warnings + ([_POSITIONAL] if groups.is_positional(by, mask) else [])
     source, _, path = by.partition(":")
     if source == "tag":
         missing = f"a tag that starts with {path}:"
@@ -48,7 +50,7 @@ async def about_groups(
         page = await fleet.list_jobs(target, job_filter, limit=EXAMPLE_JOBS, cursor=None, mask=mask)
         if names := names_in(page.rows, mask, only_metadata=source in METADATA_FIELDS.values()):
             warning += f" They can be counted by {', '.join(names)}."
-    return [*job_filter.warnings(), warning]
+    return [*warnings, warning]
 
 
 def names_in(jobs: Sequence[Row], mask: Mask, *, only_metadata: bool = False) -> list[str]:

@@ -13,6 +13,7 @@ from awa.core.errors import TooSlow, invalid_field
 from awa.core.fleet.gather import as_databases, gather
 from awa.core.query import operations
 from awa.core.query.filter import JobFilter
+from awa.core.query.finding import variants
 from awa.core.query.finding.count import AT_MOST_JOBS
 from awa.core.query.finding.matches import COSTLY_SAMPLE_JOBS, Matches
 from awa.core.query.finding.sample import SAMPLE_JOBS
@@ -37,6 +38,7 @@ GROUPS_MAX_COUNT: Final = 200_000
 VALUE_MAX_CHARS: Final = 2_000
 # The limit per database. Beyond it, values are truncated to the length that a table shows.
 VALUES_MAX_BYTES: Final = 8 * 1024 * 1024
+CAUSE_MAX_MESSAGES: Final = 300
 # Up to this many jobs are counted exactly if their value needn't be parsed or looked up.
 CHEAP_MAX_JOBS: Final = 3_000_000
 # Somebody has asked for these numbers, so they may take longer than other queries.
@@ -57,14 +59,17 @@ class Group(TypedDict):
         jobs: The number of jobs.
         exact: False if the number is an estimate, or if a database is missing.
         is_partial: True if `value` is truncated or partly hidden. The key may be absent.
-        error: When grouping by cause, one of the error messages.
+        error: When grouping by cause, a message that stands for all of its jobs.
+        variants: If the messages of a cause differ, as HTTP 404 and 503 do, each `error` with its
+            count of `jobs`. The key may be absent.
     """
 
     value: Annotated[str | bool | None, "null for the jobs that have no such value"]
     jobs: int
     exact: Annotated[bool, "false for an estimate, and if a database is missing"]
     is_partial: NotRequired[Annotated[bool, "true if `value` is cut off, or a part is hidden"]]
-    error: NotRequired[Annotated[str | None, "of a cause: one of its messages"]]
+    error: NotRequired[Annotated[str | None, "of a cause: a message that stands for all its jobs"]]
+    variants: NotRequired[Annotated[list[variants.Variant], "of a cause whose messages differ"]]
 
 
 class Groups(TypedDict):
@@ -115,7 +120,7 @@ async def count_by(
         return rows, is_exact
 
     outcome = (await gather(target, read)).check()
-    groups, job_ids = _merged(outcome.results, by, limit, is_whole=not outcome.unreachable)
+    groups, job_ids = _merged(outcome.results, by, limit, mask, is_whole=not outcome.unreachable)
     await _hide_secrets(target, groups, job_ids, mask)
     if outcome.is_fleet:
         groups["unreachable"] = outcome.unreachable
@@ -137,16 +142,17 @@ def _matches(job_filter: JobFilter, by: str, mask: Mask = DEFAULT_MASK) -> Match
     key = run.statement(f"causes/key_of_{'column' if is_cheap else sort}").format(
         column=column, text_key=run.statement("causes/text_key")
     )
-    values = sort if sort in ("tag", "tags", "release", "cause") else "column"
+    values = sort if sort in ("tag", "tags", "release") else "column"
     job_id = sql.SQL("j.id" if is_job_data(by) else "NULL::bigint")
     bounds = {
         "groups_max": GROUPS_MAX_COUNT,
         "short_chars": SHOWN_MAX_CHARS,
         "max_chars": VALUE_MAX_CHARS,
         "max_bytes": VALUES_MAX_BYTES,
+        "messages_max": CAUSE_MAX_MESSAGES,
     }
     return Matches(
-        "causes/groups",
+        "finding/groups_by_cause" if by == "cause" else "causes/groups",
         job_filter,
         sql.SQL("{}, {} AS job_id").format(key, job_id),
         {"name": name, "large": job_filter.large_args is not None, **bounds},
@@ -164,13 +170,18 @@ class _Tally:
     value: Any
     is_cut: bool
     jobs: int
-    example_error: str | None
+    messages: list[tuple[str, float, int]]
     example_job: tuple[str, int]
     """The database and the id of one of the jobs."""
 
 
 def _merged(
-    parts: Mapping[str, tuple[list[Row], bool]], by: str, limit: int | None, *, is_whole: bool
+    parts: Mapping[str, tuple[list[Row], bool]],
+    by: str,
+    limit: int | None,
+    mask: Mask,
+    *,
+    is_whole: bool,
 ) -> tuple[Groups, list[tuple[str, int]]]:
     """Return the groups of all databases, and the database and id of one job of each group.
 
@@ -187,7 +198,7 @@ def _merged(
     estimate_bound: Bound = "about" if is_whole and totals else "at_least"
     groups: Groups = {
         "by": by,
-        "items": [_group(tally, by, is_exact=is_exact) for tally in listed],
+        "items": [_group(tally, mask, is_exact=is_exact) for tally in listed],
         "values": len(tallies),
         "jobs": sum(row["population"] for row in totals),
         "exact": is_exact,
@@ -209,22 +220,26 @@ def _tallies(rows_by_database: Mapping[str, list[Row]]) -> list[_Tally]:
                 digest, value, is_cut = value
                 key = (digest,)  # a tuple can't be taken for a short value
             jobs = row["jobs"]
+            messages = row.get("messages", [])
             if earlier := tallies.get(key):
                 jobs += earlier.jobs
+                messages += earlier.messages
                 # Databases may cut a value at different lengths. Keep the longest start.
                 value, is_cut = max((value, is_cut), (earlier.value, earlier.is_cut))
-            error = row["example"] or None
-            tallies[key] = _Tally(value, is_cut, jobs, error, (database, row["job_id"]))
+            tallies[key] = _Tally(value, is_cut, jobs, messages, (database, row["job_id"]))
     return list(tallies.values())
 
 
-def _group(tally: _Tally, by: str, *, is_exact: bool) -> Group:
+def _group(tally: _Tally, mask: Mask, *, is_exact: bool) -> Group:
     group = Group(value=tally.value, jobs=tally.jobs, exact=is_exact)
     if tally.is_cut:
         group["value"] = f"{without_open_password(tally.value)}…"
         group["is_partial"] = True
-    if by == "cause":
-        group["error"] = tally.example_error
+    if tally.messages:
+        messages = [(mask.text(message), jobs, rows) for message, jobs, rows in tally.messages]
+        if differing := variants.of_counted(messages, tally.jobs, is_exact=is_exact):
+            group["variants"] = differing
+        group["error"] = variants.label({"error": messages[0][0] or None, "variants": differing})
     return group
 
 
@@ -254,8 +269,6 @@ async def _hide_secrets(
         if masked != value:
             item["value"] = masked
             item["is_partial"] = True
-        if error := item.get("error"):
-            item["error"] = mask.text(error)
 
 
 def count_of(groups: Groups, group: Group | None = None) -> Count:

@@ -9,6 +9,7 @@ from fastapi import Request
 from awa.core.db.run import Row
 from awa.core.errors import AwaError, TooSlow, ValidationError
 from awa.core.query.advising import near_matches
+from awa.core.query.finding.variants import Variant
 from awa.core.query.redaction.masking import Mask
 from awa.core.query.searching.narrowing import narrowed
 from awa.core.query.searching.search import Search
@@ -32,6 +33,7 @@ class GroupLine:
     label: str
     jobs: Count
     search: str | None
+    variants: Sequence[Variant]
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,16 +109,15 @@ async def _groups(
     counts = await groups.count_by(
         target, search.filter, by, mask=mask, limit=SHOWN_MAX_GROUPS, exact=exact
     )
-    warnings = []
-    if counts["items"]:  # otherwise the list has the same ones
-        warnings = await grouping_advice.about_groups(
-            target, search.filter, counts, mask=mask, without=()
-        )
+    warnings = await grouping_advice.about_groups(
+        target, search.filter, counts, mask=mask, without=counts.get("unreachable", ())
+    )
     lines = [
         GroupLine(
             label=group.get("error") or groups.label(group["value"]),
             jobs=groups.count_of(counts, group),
             search=None if "is_partial" in group else narrowed(search.text, by, group["value"]),
+            variants=group.get("variants", ()),
         )
         for group in counts["items"]
     ]

@@ -7,17 +7,14 @@
 -- value is an array of its digest, its start, and whether that is cut off. `job_id` is one of the
 -- jobs with a tag or an argument.
 WITH keys AS MATERIALIZED (
-    SELECT m.key, min(m.example) AS example, sum(m.weight) AS jobs, count(*) AS hits,
-           max(m.job_id) AS job_id
+    SELECT m.key, sum(m.weight) AS jobs, count(*) AS hits, max(m.job_id) AS job_id
       FROM ({matches}) m GROUP BY m.key
 ), groups AS (
-    SELECT to_jsonb(v.value) AS value, min(k.example) AS example, sum(k.jobs)::bigint AS jobs,
-           max(k.job_id) AS job_id
+    SELECT to_jsonb(v.value) AS value, sum(k.jobs)::bigint AS jobs, max(k.job_id) AS job_id
       FROM keys k LEFT JOIN LATERAL ({values}) v(value) ON true
      GROUP BY v.value LIMIT %(groups_max)s + 1
 ), sized AS (
-    SELECT g.*, sum(octet_length(concat(g.value ->> 1, g.example))) OVER largest_first
-                <= %(max_bytes)s AS fits
+    SELECT g.*, sum(octet_length(g.value ->> 1)) OVER largest_first <= %(max_bytes)s AS fits
       FROM groups g
     WINDOW largest_first AS (ORDER BY g.jobs DESC, (g.value ->> 1) COLLATE "C"
                              ROWS UNBOUNDED PRECEDING)
@@ -26,8 +23,7 @@ SELECT CASE WHEN s.fits OR jsonb_typeof(s.value) <> 'array' THEN s.value
             WHEN s.value IS NOT NULL
             THEN jsonb_build_array(s.value -> 0, left(s.value ->> 1, %(short_chars)s), true)
             END AS value,
-       CASE WHEN s.fits THEN s.example ELSE left(s.example, %(short_chars)s) END AS example, s.jobs,
-       s.job_id, (SELECT sum(jobs)::bigint FROM keys) AS population,
+       s.jobs, s.job_id, (SELECT sum(jobs)::bigint FROM keys) AS population,
        (SELECT sum(hits)::bigint FROM keys) AS sampled
   FROM sized s
 
@@ -100,6 +96,9 @@ SELECT t.*, a.*
   LEFT JOIN (
        SELECT s.id, s.kind, s.queue, s.tags, s.at, s.state, s.attempt, s.has_runtime, s.release,
               s.last_release, s.also_failed_on, awa.scope_of(s.metadata) IS NOT NULL AS has_scope,
+              CASE WHEN s.failure IS NOT NULL THEN awa.error_fingerprint(s.failure) END
+                  AS fingerprint, s.failure -> 'duration_s' AS duration_s,
+              concat_ws(': ', s.failure ->> 'kind', left(s.failure ->> 'error', 300)) AS error,
               (SELECT c.part
                  FROM coalesce(awa.scope_of(s.metadata), s.metadata -> '_awa_context') c(part)
                 WHERE octet_length(c.part::text) <= %(scope_max_bytes)s) AS context,

@@ -41,8 +41,7 @@ def drop_needless(
     """
     notes = []
     states = {failure.job_state for failure in failures}
-    are_settled = states <= {"completed", "cancelled"}
-    if are_settled and is_whole:
+    if states <= {"completed", "cancelled"} and is_whole:
         remedy["retry"] = None
     if have_recovered(failures):
         remedy["hold"] = None
@@ -50,17 +49,9 @@ def drop_needless(
         or_cancelled = " or were cancelled" if "cancelled" in states else ""
         notes.append(f"{jobs} have recovered{or_cancelled}.")
     if remedy["release"] in idle_releases:
-        if are_settled:
-            remedy["release"] = None
-            notes.append("The release has no live worker.")
-        else:
-            notes.append("The release has no live worker, so a pause only matters if one starts.")
+        remedy["release"] = None
+        notes.append("The release has no live worker.")
     return notes
-
-
-def release_to_pause(job_filter: JobFilter, traits: Sequence[Trait]) -> str | None:
-    """Return the release that the traits or the search name."""
-    return next((str(trait.value) for trait in traits if trait.by == "release"), job_filter.release)
 
 
 def hold_search(job_filter: JobFilter, traits: Sequence[Trait], mask: Mask) -> str | None:
@@ -68,7 +59,8 @@ def hold_search(job_filter: JobFilter, traits: Sequence[Trait], mask: Mask) -> s
     would also stop the work of healthy releases.
     """
     hold_traits = [trait for trait in traits if trait.by != "release"]
-    if release_to_pause(job_filter, traits) and all(trait.by in PLACES for trait in hold_traits):
+    has_release = job_filter.release or len(hold_traits) < len(traits)
+    if has_release and all(trait.by in PLACES for trait in hold_traits):
         return None
     scope = job_filter.only(SCOPE_FIELDS)
     # Without a field such as the ids, the hold would cover jobs that the search has left out.

@@ -1,8 +1,8 @@
--- The parts of causes/groups for each `by`: the `key` of the job j with an `example`, and the
--- values of the key k. Tags and arguments are read as awa.rule_verdicts does for `per`.
+-- The parts of causes/groups for each `by`: the `key` of the job j, and the values of the key k.
+-- Tags and arguments are read as awa.rule_verdicts does for `per`.
 
 -- name: key_of_column
-{column} AS key, NULL::text AS example
+{column} AS key
 
 
 -- name: values_of_column
@@ -31,7 +31,7 @@ CASE WHEN length(a.text) > %(short_chars)s THEN jsonb_build_array(
 coalesce(
     (SELECT {text_key} FROM (SELECT awa.metadata_text(j.metadata, %(name)s) OFFSET 0) a(text)),
     jsonb_path_query_first(awa.metadata_part(j.metadata, awa.metadata_path(%(name)s)),
-                           'strict $ ? (@.type() == "boolean")')) AS key, NULL::text AS example
+                           'strict $ ? (@.type() == "boolean")')) AS key
 
 
 -- name: key_of_nested_value
@@ -41,7 +41,7 @@ coalesce(
     (SELECT {text_key}
        FROM (SELECT awa.list_key(j.metadata #> awa.metadata_path(%(name)s)) OFFSET 0) a(text)),
     jsonb_path_query_first(j.metadata #> awa.metadata_path(%(name)s),
-                           'strict $ ? (@.type() == "boolean")')) AS key, NULL::text AS example
+                           'strict $ ? (@.type() == "boolean")')) AS key
 
 
 -- name: key_of_arg
@@ -50,13 +50,12 @@ coalesce(
 CASE WHEN %(large)s OR awa.args_are_small(j.args) THEN coalesce(
     (SELECT {text_key} FROM (SELECT awa.arg_key(j.args, %(name)s) OFFSET 0) a(text)),
     jsonb_path_query_first(awa.readable_args(j.args) #> string_to_array(%(name)s, '.'),
-                           'strict $ ? (@.type() == "boolean")')) END AS key, NULL::text AS example
+                           'strict $ ? (@.type() == "boolean")')) END AS key
 
 
 -- name: key_of_release
 coalesce(j.runtime_id,
-         (SELECT a.runtime_id FROM awa.last_attempt(j.id, j.state, j.attempt, j.errors) a)) AS key,
-NULL::text AS example
+         (SELECT a.runtime_id FROM awa.last_attempt(j.id, j.state, j.attempt, j.errors) a)) AS key
 
 
 -- name: values_of_release
@@ -64,13 +63,5 @@ SELECT awa.release_of(k.key)
 
 
 -- name: key_of_cause
--- Normalising is slow, so messages that differ only in their digits are normalised once.
-CASE WHEN j.errors <> '[]' THEN ARRAY[
-    j.errors -> -1 ->> 'kind',
-    translate(left(j.errors -> -1 ->> 'error', 300), '123456789', '000000000')] END AS key,
-concat_ws(': ', j.errors -> -1 ->> 'kind', left(j.errors -> -1 ->> 'error', 300)) AS example
-
-
--- name: values_of_cause
-SELECT awa.error_fingerprint(jsonb_build_object('kind', k.key[1], 'error', k.key[2]))
- WHERE k.key IS NOT NULL
+CASE WHEN j.errors <> '[]'
+     THEN ARRAY[j.errors -> -1 ->> 'kind', left(j.errors -> -1 ->> 'error', 300)] END AS key

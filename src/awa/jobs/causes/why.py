@@ -8,18 +8,27 @@ from typing import Annotated, Final, NotRequired
 
 from awa.core.db import run
 from awa.core.db.reading import clock
-from awa.core.db.run import Connection
+from awa.core.db.run import Connection, Row
 from awa.core.errors import invalid_field
 from awa.core.fleet.gather import Gathered, as_databases, gather, is_fleet
 from awa.core.query import operations
 from awa.core.query.advising import reruns
 from awa.core.query.filter import JobFilter
+from awa.core.query.finding import variants
 from awa.core.query.redaction import copies
 from awa.core.query.redaction.masking import NO_MASK, Mask
+from awa.core.query.rule_values import one_line
 from awa.core.units.formatting import Count, counted, quantity, share, total
 from awa.jobs.causes import attempts, remedies
 from awa.jobs.causes.attempts import Drawn, Successes
-from awa.jobs.causes.contrast import Attempt, Contrast, Trait, contrasts, have_recovered
+from awa.jobs.causes.contrast import (
+    FAILURES_MIN_COUNT,
+    Attempt,
+    Contrast,
+    Trait,
+    contrasts,
+    have_recovered,
+)
 from awa.jobs.causes.groups import label
 from awa.jobs.causes.period import Period
 from awa.jobs.causes.remedies import FAILING_STATES, Remedy
@@ -28,6 +37,7 @@ from awa.toolkit.fleet import Target
 RECENT: Final = timedelta(hours=1)
 # With fewer failures or successes, the verdict says that the sample is small.
 SMALL_SAMPLE_ROWS: Final = 20
+ERROR_MAX_CHARS: Final = 200
 
 
 class Finding(Remedy):
@@ -43,14 +53,13 @@ class Finding(Remedy):
     ]
     p_value: Annotated[float, "at most this likely by chance, with all candidates considered"]
     caveat: str | None
-    search: Annotated[str | None, "the search, narrowed to the traits"]
+    search: Annotated[str | None, "the search for the jobs with these failures"]
 
 
 class Explanation(Remedy):
     """A comparison of failed attempts with successful ones.
 
-    `hold`, `release` and `retry` suggest next steps for all failures. They are None if they don't
-    apply, or if there are findings, which have their own next steps.
+    Only a finding suggests a hold or a pause, and it also has its own retry.
 
     Attributes:
         since: The start of the compared period.
@@ -58,12 +67,12 @@ class Explanation(Remedy):
         failures: The number of failed attempts that were compared, one for each job.
         successes: The number of successful attempts that were compared.
         failed_jobs: The count of all matching jobs that failed in the period.
-        summary: A sentence that describes the sample.
+        summary: The most frequent error with the time when it began, and the size of the sample.
         verdict: A sentence that says why there is no finding, or None.
         findings: The values that failures have much more often than comparable successes.
-        hold: The search for a rule that holds the jobs.
-        release: The release whose workers to pause.
-        retry: The search for the jobs to retry.
+        hold: Always None.
+        release: Always None.
+        retry: The search for the jobs to retry, if there is no finding.
         unreachable: In a fleet, the error of each database that was left out, by name.
     """
 
@@ -72,7 +81,7 @@ class Explanation(Remedy):
     failures: Annotated[int, "the failed attempts that were compared, one for each job"]
     successes: Annotated[int, "the successful attempts that were compared"]
     failed_jobs: Annotated[Count, "all matching jobs that failed in this time"]
-    summary: Annotated[str, "a sentence about the sample"]
+    summary: Annotated[str, "the most frequent error, and the size of the sample"]
     verdict: Annotated[str | None, "a sentence about why there is no finding"]
     findings: list[Finding]
     unreachable: NotRequired[dict[str, str]]
@@ -90,7 +99,7 @@ class _Comparison:
     lacks_successes: bool
     """True if a failure is from a time whose successes may have been deleted."""
     idle_releases: frozenset[str] = frozenset()
-    """The releases of failures that are known to have no live worker."""
+    """The releases of findings that are known to have no live worker."""
 
     @property
     def failed_jobs(self) -> Count:
@@ -121,9 +130,7 @@ async def explain(
     period, failed = await _failures(target, job_filter, asked)
     drawn = failed.results
 
-    failing = {
-        name: borrow for name, borrow in as_databases(target).items() if _has_rows(drawn, name)
-    }
+    failing = {name: as_databases(target)[name] for name, part in drawn.items() if part.rows}
 
     async def read(name: str, conn: Connection) -> tuple[Successes, copies.Secrets]:
         rows = drawn[name].rows
@@ -137,9 +144,16 @@ async def explain(
         times = await gather(target, lambda _, conn: attempts.last_deletion(conn, period))
         deleted_upto = max(filter(None, times.check().results.values()), default=None)
         comparison = replace(comparison, deleted_upto=deleted_upto)
-    idle_releases = await _idle_releases(target, comparison.failures)
-    comparison = replace(comparison, idle_releases=idle_releases)
+    comparison = replace(comparison, idle_releases=await _idle_releases(target, comparison))
     explanation = _explanation(job_filter, comparison, mask, has_seconds=asked != Period())
+    errors = [
+        row | {"error": secrets.hide(row["id"], mask.text(row["error"]))}
+        for name, (_, secrets) in succeeded.results.items()
+        for row in drawn[name].rows
+    ]
+    if errors:
+        main_error = await asyncio.to_thread(_main_error, errors, comparison)
+        explanation["summary"] = f"{main_error} {explanation['summary']}"
     if failing and await reruns.should_exclude(failing, job_filter):
         offered: list[Remedy] = [explanation, *explanation["findings"]]
         for remedy in offered:
@@ -150,16 +164,12 @@ async def explain(
     return explanation
 
 
-async def _idle_releases(target: Target, failures: list[Attempt]) -> frozenset[str]:
-    releases = frozenset(failure.release for failure in failures if failure.release)
+async def _idle_releases(target: Target, comparison: _Comparison) -> frozenset[str]:
+    releases = frozenset(finding.release for finding in comparison.findings if finding.release)
     if not releases:
         return releases
     live = (await gather(target, lambda _, conn: run.value(conn, "causes/live_releases"))).check()
     return frozenset() if live.unreachable else releases.difference(*live.results.values())
-
-
-def _has_rows(drawn: Mapping[str, Drawn], name: str) -> bool:
-    return name in drawn and bool(drawn[name].rows)
 
 
 async def _failures(
@@ -226,16 +236,10 @@ def _explanation(
     verdict = None
     remedy = Remedy(hold=None, release=None, retry=None)
     if failures and not comparison.findings:
-        verdict = _verdict(comparison)
         remedy["retry"] = remedies.retry_search(job_filter, period, only_kind, mask)
-        if not comparison.lacks_successes:
-            verdict += "".join(f" All failures have {_words(trait)}." for trait in only_kind)
-            remedy["hold"] = remedies.hold_search(job_filter, only_kind, mask)
-            remedy["release"] = job_filter.release
-        notes = remedies.drop_needless(
-            remedy, failures, comparison.idle_releases, is_whole=comparison.is_whole
-        )
-        verdict = " ".join([verdict, *notes])
+        notes = remedies.drop_needless(remedy, failures, (), is_whole=comparison.is_whole)
+        shared = [f"All failures have {_words(trait)}." for trait in only_kind]
+        verdict = " ".join([_verdict(comparison), *shared, *_new_release(comparison), *notes])
     summary = _summary(period, len(failures), successes, jobs, has_seconds=has_seconds)
     return {
         "since": period.since,
@@ -248,15 +252,23 @@ def _explanation(
         "findings": [
             _finding(job_filter, comparison, contrast, mask) for contrast in comparison.findings
         ],
-        "hold": remedy["hold"],
-        "release": remedy["release"],
-        "retry": remedy["retry"],
+        **remedy,
     }
 
 
 def _time(at: datetime, *, has_seconds: bool = False) -> str:
     seconds = f":{at:%S}" if has_seconds and at.second else ""
     return f"{at.astimezone(UTC):%Y-%m-%d %H:%M}{seconds} UTC"
+
+
+def _main_error(errors: list[Row], comparison: _Comparison) -> str:
+    """Return a sentence about the most frequent error of the failures, and when it began."""
+    message, failures = variants.most_frequent(errors)
+    first = min(failure["at"] for failure in failures)
+    has_begun = any(attempt.at_s < first.timestamp() for attempt in comparison.sample)
+    since = _time(first, has_seconds=True) + ("" if has_begun else " or earlier")
+    shown = one_line(message or "no message", ERROR_MAX_CHARS)
+    return f"{shown} ({len(failures):,} of {quantity(len(errors), 'failure')}, since {since})."
 
 
 def _summary(
@@ -272,8 +284,7 @@ def _summary(
         if jobs.exact:
             return f"No attempt has failed {when}."
         return f"No attempt in a sample of these jobs has failed {when}."
-    is_whole = jobs == Count(failures)
-    of_all = "" if is_whole else f" (a sample of {counted(jobs)})"
+    of_all = "" if jobs == Count(failures) else f" (a sample of {counted(jobs)})"
     return (
         f"Compared {quantity(failures, 'failed attempt')}{of_all} with "
         f"{quantity(successes, 'successful attempt')} {when}. Each job's failures count once."
@@ -297,13 +308,6 @@ def _remarks(comparison: _Comparison) -> Iterator[str]:
             f"Jobs that completed up to {_time(comparison.deleted_upto)} may have been deleted, "
             "together with their errors."
         )
-        return
-    first_s = min((attempt.at_s for attempt in sample if not attempt.has_failed), default=0.0)
-    if early := sum(attempt.at_s < first_s - RECENT.total_seconds() for attempt in sample):
-        yield (
-            f"{early:,} of the failures happened before the oldest success, so the comparison "
-            "may mislead."
-        )
 
 
 def _verdict(comparison: _Comparison) -> str:
@@ -312,20 +316,26 @@ def _verdict(comparison: _Comparison) -> str:
             "These failures can't be explained, because successes of their time may have been "
             "deleted. Choose a period that starts later."
         )
-    sample = comparison.sample
     failures = len(comparison.failures)
-    comparable = sum(attempt.is_alike and not attempt.has_failed for attempt in sample)
-    if not comparable:
-        return (
-            "Nothing stands out, because no job of the same kind and queue has succeeded. "
-            "Choose a period that starts earlier, before the failures began."
-        )
-    if min(failures, comparable) < SMALL_SAMPLE_ROWS:
-        fewer = "failures" if failures < comparable else "successes of the same kind and queue"
+    successes = [one.at_s for one in comparison.sample if one.is_alike and not one.has_failed]
+    last_success_s = max(successes, default=0.0)
+    in_a_row = sum(failure.at_s > last_success_s for failure in comparison.failures)
+    if in_a_row >= FAILURES_MIN_COUNT and 2 * in_a_row > failures:
+        since = _time(datetime.fromtimestamp(last_success_s, UTC), has_seconds=True)
+        when = f"after {since}" if successes else "in this period"
+        return f"All fail alike: no compared job of the same kind and queue has succeeded {when}."
+    if min(failures, len(successes)) < SMALL_SAMPLE_ROWS:
+        fewer = "successes of the same kind and queue" if failures > len(successes) else "failures"
         return f"Nothing stands out, but there are few {fewer} to compare."
-    return (
-        "Nothing stands out: no scope, tag, argument, release, kind or queue explains the failures."
-    )
+    return "Nothing stands out: all jobs that ran at the same time were about as likely to fail."
+
+
+def _new_release(comparison: _Comparison) -> Iterator[str]:
+    """Yield a sentence if only one of several releases has failures. That isn't a finding."""
+    failed_on = {failure.release for failure in comparison.failures}
+    others = {attempt.release for attempt in comparison.sample} - failed_on - {None}
+    if others and len(failed_on) == 1 and (release := failed_on.pop()):
+        yield f"Only release {label(release)} has failures, which an outage could also explain."
 
 
 def _finding(
@@ -334,12 +344,9 @@ def _finding(
     failing = [failure for failure in comparison.failures if failure.job_state in FAILING_STATES]
     to_retry, missed = remedies.selecting(contrast.traits, failing)
     to_list, _ = remedies.selecting(contrast.traits, comparison.failures)
-    listed = job_filter
-    if len(to_list) < len(contrast.traits):  # the period stands in for the release
-        listed = remedies.errored_in(job_filter, comparison.period)
     remedy = Remedy(
         hold=remedies.hold_search(job_filter, contrast.traits, mask),
-        release=remedies.release_to_pause(job_filter, contrast.traits),
+        release=contrast.release,
         retry=remedies.retry_search(job_filter, comparison.period, to_retry, mask),
     )
     caveats = remedies.drop_needless(
@@ -349,8 +356,6 @@ def _finding(
         failure.has_all(contrast.traits) for failure in failing
     ):
         caveats.append("The exceptions belong to another finding.")
-    if not contrast.is_concurrent:
-        caveats.append("Few other jobs ran at the same time, so an outage could look the same.")
     if missed and remedy["retry"]:
         caveats.append(
             f"The retry leaves out {quantity(missed)} that failed again on another release. "
@@ -363,7 +368,9 @@ def _finding(
         "success_share": contrast.success_share,
         "p_value": contrast.p_value,
         "caveat": " ".join(caveats) or None,
-        "search": remedies.search(listed, to_list, mask),
+        "search": remedies.search(
+            remedies.errored_in(job_filter, comparison.period), to_list, mask
+        ),
         **remedy,
     }
 

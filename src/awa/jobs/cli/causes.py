@@ -8,6 +8,7 @@ from awa.core.command import Command
 from awa.core.query.advising import remarks, reruns
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.causes import Cause, merged
+from awa.core.query.finding.variants import label
 from awa.core.query.searching.filter_arguments import bulk_command
 from awa.core.units.formatting import counted
 from awa.jobs.causes.failures import failure_causes
@@ -58,7 +59,7 @@ def list_causes(
 
 
 def _show(out: Output, cause: Cause, terms: dict[str, str], *, has_copies: bool) -> None:
-    error = f"{cause['error_kind'] or 'Error'}: {cause['error'] or 'no message'}"
+    error = f"{cause['error_kind'] or 'Error'}: {label(cause) or 'no message'}"
     out.stored(f"{counted(cause['jobs'], 'job')}: {error}", style="bold")
     states = ", ".join(
         f"{counted(jobs)} {_STATES.get(state, state)}" for state, jobs in cause["states"].items()

@@ -1,4 +1,4 @@
-"""Explain an empty search: how far back it could look, and what to search for instead."""
+"""Say how far back a search or a count could look, and what to search for instead."""
 
 from collections import Counter
 from collections.abc import Collection, Sequence
@@ -13,7 +13,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.errors import TooSlow
 from awa.core.fleet.gather import Databases, as_databases, gather
 from awa.core.query.advising import remarks
-from awa.core.query.filter import JobFilter
+from awa.core.query.filter import TIMES, JobFilter
 from awa.core.query.finding.suspects import narrow
 from awa.core.query.redaction.masking import may_search_anywhere
 from awa.core.query.searching.search_text import write
@@ -105,11 +105,7 @@ async def reach_of(
     target: Connection | Databases, job_filter: JobFilter, *, without: Collection[str] = ()
 ) -> Reach:
     """Return how far back a search could look. Nothing if it is only for unfinished jobs."""
-    states = (
-        {job_filter.implied_state}
-        if job_filter.implied_state
-        else set(job_filter.states or JobState)
-    )
+    states = _states(job_filter)
     if job_filter.is_empty() or job_filter.matches_nothing() or not states & TERMINAL_STATES:
         return Reach()
     reachable = {
@@ -119,6 +115,46 @@ async def reach_of(
     oldest = {name: [_oldest(row, states)] for name, (row,) in gathered.results.items()}
     retention = [_RETENTION] if JobState.COMPLETED in states else []
     return Reach(remarks.by_database(oldest), retention)
+
+
+async def coverage(
+    target: Connection | Databases, job_filter: JobFilter, *, without: Collection[str] = ()
+) -> list[str]:
+    """Return what a count covers, if retention may have deleted jobs that the filter matches."""
+    states = _states(job_filter) & TERMINAL_STATES
+    is_dead = any((job_filter.dlq_reason, job_filter.dlq_at_gte, job_filter.dlq_at_lt))
+    if is_dead or job_filter.failed_at_gte or job_filter.failed_at_lt:
+        states &= {JobState.FAILED}
+    if not states or job_filter.matches_nothing():
+        return []
+    # A job ends after each of its other times, unless it is cancelled before it is due.
+    starts = (getattr(job_filter, f"{name}_gte") for name in TIMES.values() if name != "run_at")
+    params = {
+        "since": max(filter(None, starts), default=None),
+        "retention": "dlq" if is_dead else "failed",
+    }
+    reachable = {
+        name: borrow for name, borrow in as_databases(target).items() if name not in without
+    }
+    gathered = await gather(reachable, lambda _, conn: run.row(conn, "advising/coverage", params))
+    others = " and ".join(state for state in ("failed", "cancelled") if state in states)
+    nouns = {"completed": "completed" if JobState.COMPLETED in states else "", "others": others}
+    return [
+        f"The count covers {noun} jobs since {max(times).astimezone(UTC):%Y-%m-%d %H:%M} UTC, "
+        "because retention deletes older ones."
+        for column, noun in nouns.items()
+        if noun and (times := [row[column] for row in gathered.results.values() if row[column]])
+    ]
+
+
+def has_period(job_filter: JobFilter) -> bool:
+    """Return whether a filter has a bound for any time."""
+    return any(name.rpartition("_")[0] in TIMES.values() for name in job_filter.given())
+
+
+def _states(job_filter: JobFilter) -> set[JobState]:
+    implied = job_filter.implied_state
+    return {implied} if implied else set(job_filter.states or JobState)
 
 
 async def has_deleted_since(conn: Connection, at: datetime) -> bool:

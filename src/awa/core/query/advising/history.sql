@@ -44,3 +44,17 @@ SELECT r.release AS name FROM awa.releases r WHERE r.deployed_at IS NOT NULL
 -- Returns whether retention has reached the jobs that completed at a time.
 -- bound: one row
 SELECT EXISTS (SELECT FROM awa.retention_horizon h WHERE h.deleted_upto >= %(at)s)
+
+
+-- name: coverage
+-- Returns the times up to which retention deletes completed jobs and the other ended ones. Each is
+-- null if it is before `since`.
+-- bound: one row, and the migrations
+-- params: since (null: the installation of Awa), retention (the name of the others' period)
+SELECT (SELECT h.deleted_upto FROM awa.retention_horizon h
+         WHERE h.deleted_upto >= coalesce(%(since)s::timestamptz, '-infinity')) AS completed,
+       (SELECT kept.since
+          FROM (SELECT now() - make_interval(secs => awa.deletion_age_s(%(retention)s))) kept(since)
+         WHERE kept.since > coalesce(%(since)s::timestamptz,
+                                     (SELECT min(v.applied_at) FROM awa.schema_migrations v)))
+           AS others

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import takewhile
 from typing import Any, Final, TypedDict, cast
 
-from awa.core.query.finding.wordings import ID, Wording, wordings
+from awa.core.query.finding.wordings import CODE_MAX_VALUES, ID, Wording, wordings
 from awa.core.units.formatting import Count, counted
 
 VARIANTS_MAX_COUNT: Final = 8
@@ -59,6 +59,18 @@ def variants(messages: Iterable[tuple[str | None, float]], total: Count) -> list
     if forms[room:]:
         listed.append({"error": UNLISTED, "contains": None, "jobs": count(forms[room:])})
     return listed
+
+
+def of_counted(
+    messages: Sequence[tuple[str, float, int]], jobs: int, *, is_exact: bool
+) -> list[Variant]:
+    """As `variants`, for distinct messages, each with its weight and how often it was read."""
+    sample = []
+    for message, weight, rows in messages:
+        repeats = min(rows, CODE_MAX_VALUES)
+        sample += [(message, weight / repeats)] * repeats
+    is_whole = is_exact and round(sum(weight for _, weight, _ in messages)) == jobs
+    return variants(sample, Count(jobs, "exact" if is_whole else "about"))
 
 
 def label(cause: Mapping[str, Any]) -> str | None:
@@ -115,6 +127,19 @@ def errors_in(jobs: Iterable[Mapping[str, Any]], total: int | None = None) -> li
         }
         for fingerprint, group in messages.items()
     )
+
+
+def most_frequent[J: Mapping[str, Any]](jobs: Sequence[J]) -> tuple[str, list[J]]:
+    """Return the most frequent variant and its jobs. Each has a `fingerprint` and an `error`."""
+    causes = defaultdict(list)
+    for job in jobs:
+        causes[job["fingerprint"]].append(job)
+    jobs_of = defaultdict(list)
+    for of_cause in causes.values():
+        form_of = _forms(wordings(Counter(job["error"] for job in of_cause)))
+        for job in of_cause:
+            jobs_of[form_of[job["error"]]].append(job)
+    return max(jobs_of.items(), key=lambda item: len(item[1]))
 
 
 def in_words(errors: Iterable[Mapping[str, Any]]) -> str:

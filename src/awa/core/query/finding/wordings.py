@@ -25,6 +25,9 @@ _VALUE: Final = re.compile(
     )""",
     re.VERBOSE,
 )
+_IP_ADDRESS: Final = re.compile(
+    r"\b(?:\d{1,3}(?:\.\d{1,3}){3}|(?=[\da-f:]*::|(?:[\da-f]+:){7})[\da-f]+:[\da-f:]*[\da-f])\b"
+)
 _DIGIT: Final = re.compile(r"\d")
 
 
@@ -40,9 +43,13 @@ class Wording:
         self._jobs = sum(repeats[message] for message in parts)
         values: dict[int, Counter[str]] = defaultdict(Counter)
         for index, column in enumerate(zip(*parts.values(), strict=True)):
-            if len(set(column)) > 1:
-                for message, value in zip(parts, column, strict=True):
-                    values[index][value] += repeats[message]
+            # A service has many addresses, and they repeat as often as codes do.
+            if len({address for value in column for address in _IP_ADDRESS.findall(value)}) > 1:
+                for of_message in parts.values():
+                    of_message[index] = _IP_ADDRESS.sub(ID, of_message[index])
+            if len({of_message[index] for of_message in parts.values()}) > 1:
+                for message, of_message in parts.items():
+                    values[index][of_message[index]] += repeats[message]
         self._values = dict(values)
         # In a cause of two jobs, nothing shows that a value is an id.
         is_pair = len(repeats) == self._jobs == 2

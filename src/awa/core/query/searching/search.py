@@ -13,7 +13,7 @@ an operation always selects the same jobs.
 """
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta, tzinfo
 from typing import Any, Final
 
@@ -44,6 +44,7 @@ from awa.core.units.times import DURATION_EXAMPLES, InvalidTime, duration, read_
 SEARCH_MAX_CHARS: Final = 32_000
 _TICK: Final = timedelta(microseconds=1)
 PROBLEMS_MAX_COUNT: Final = 10
+CORRECTIONS_MAX_COUNT: Final = 4
 SUGGESTION_MAX_CHARS: Final = 1_000
 _NUMBERS: Final = re.compile(r"\A\s*(?:\d{1,19}[\s,;]{1,9}){10,}\d*\s*\Z")
 _LIST_ADVICE: Final = (
@@ -168,16 +169,37 @@ def parse(text: str, *, now: datetime) -> Search:
         raise _refused(text, [Problem(0, len(text), "", message)])
     if pasted := _NUMBERS.search(text):
         raise _refused(text, [Problem(pasted.start(), pasted.end(), pasted[0], _LIST_ADVICE)])
+    meaning = _read(text, now)
+    job_filter = meaning.filter()
+    if job_filter is None:
+        problems = meaning.problems[:PROBLEMS_MAX_COUNT]
+        raise _refused(text, [_with_valid_advice(problem, now) for problem in problems])
+    return Search(text, as_permitted(job_filter), tuple(map(meaning.chip, meaning.taken)))
+
+
+def _read(text: str, now: datetime) -> _FilterBuilder:
     meaning = _FilterBuilder(now.astimezone(UTC))
     for term in words_of(text):
         if isinstance(term, Problem):
             meaning.problems.append(term)
         else:
             meaning.take(term)
-    job_filter = meaning.filter()
-    if job_filter is None:
-        raise _refused(text, meaning.problems)
-    return Search(text, as_permitted(job_filter), tuple(map(meaning.chip, meaning.taken)))
+    return meaning
+
+
+def _with_valid_advice(problem: Problem, now: datetime) -> Problem:
+    """If the suggested term would be refused as well, report what is wrong with that term."""
+    advice = problem
+    for _ in range(CORRECTIONS_MAX_COUNT):
+        if advice.instead is None or (meant := _read(advice.instead, now)).filter() is not None:
+            break
+        advice = meant.problems[0]
+    else:
+        advice = replace(advice, instead=None)
+    if advice is problem:
+        return problem
+    message = f"{shortened(problem.word, 60)!r} is not a valid term; {advice.message}"
+    return replace(problem, message=message, instead=advice.instead)
 
 
 def parse_for_change(text: str, *, now: datetime) -> Search:
@@ -233,7 +255,7 @@ class _FilterBuilder:
         elif name in METADATA_FIELDS:
             self._add_path(name, value, term)
         elif name in self.fields:
-            raise _InvalidValue(_repetition_message(term, self.origin[name]))
+            raise _InvalidValue(_repetition_message(term, self.origin[name], self.now))
         else:
             self.fields[name] = value
             self.origin[name] = term
@@ -246,7 +268,7 @@ class _FilterBuilder:
             raise _InvalidValue(f"{term.word.name}: {refused.fields[0].message}") from None
         first = self.origin.setdefault(f"{name}:{listed['path']}", term)
         if first is not term:
-            raise _InvalidValue(_repetition_message(term, first))
+            raise _InvalidValue(_repetition_message(term, first, self.now))
         self.fields.setdefault(name, []).append(listed)
         self.origin[name] = term
 
@@ -452,7 +474,7 @@ def _attempts(term: SearchTerm) -> dict[str, Any]:
 def _moment(term: SearchTerm, now: datetime) -> dict[str, Any]:
     value = _value_of(term)
     name = TIMES[term.word.name]
-    _needs_operator(term, value)
+    _needs_operator(term, now)
     is_past = term.word.name != "run"
     if is_past and duration(value) is not None:
         return _age(term, now)
@@ -473,7 +495,7 @@ def _moment(term: SearchTerm, now: datetime) -> dict[str, Any]:
 
 def _age(term: SearchTerm, now: datetime) -> dict[str, Any]:
     value = _value_of(term)
-    _needs_operator(term, value)
+    _needs_operator(term, now)
     age = duration(value)
     if age is None:
         raise _InvalidValue(f"age: {value!r} is not a duration; write {DURATION_EXAMPLES}")
@@ -490,10 +512,15 @@ def _bound(name: str, operator: str, value: Any, step: Any = _TICK) -> dict[str,
         raise _InvalidValue(f"{value.isoformat()} is out of range") from None
 
 
-def _needs_operator(term: SearchTerm, value: str) -> None:
-    if not term.operator:
-        word = term.word.name
-        raise _InvalidValue(f"{word}: specify before or after: {word}:>{value} or {word}:<{value}")
+def _needs_operator(term: SearchTerm, now: datetime) -> None:
+    if term.operator:
+        return
+    for operator in "><":  # an invalid value is reported first, so that it isn't suggested
+        _matching(replace(term, operator=operator), now)
+    name, _, value = term.text.partition(":")
+    raise _InvalidValue(
+        f"{term.word.name}: specify before or after: {name}:>{value} or {name}:<{value}"
+    )
 
 
 def _value_of(term: SearchTerm) -> str:
@@ -506,12 +533,13 @@ def _whole_number(term: SearchTerm, text: str) -> int:
     return int(text)
 
 
-def _repetition_message(term: SearchTerm, before: SearchTerm) -> str:
+def _repetition_message(term: SearchTerm, before: SearchTerm, now: datetime) -> str:
     word: Word = term.word
     message = f"{term.text} repeats {before.text}"
     if word.takes in {"names", "state"} and word.name not in {"tag", "-tag"}:
         either = ",".join([before.text, term.text.partition(":")[2]])
-        return f"{message}; to match either value, write {either}"
+        if _read(either, now).filter() is not None:
+            return f"{message}; to match either value, write {either}"
     if word.name in METADATA_FIELDS.values():
         return f"{message}; to match either value, separate the values by commas in one term"
     if word.name == "in":

@@ -48,6 +48,8 @@ _FIELD_INSIDE: Final = re.compile(
 )
 # A shell removes the quotes of error:"timed out".
 _WITH_SPACES: Final = frozenset({"error", "anywhere", "-tag"})
+# These terms refuse arbitrary text, even in quotes.
+_WITH_OWN_SYNTAX: Final = frozenset({"match", "large", "near", "operation"})
 _AFTER_TIMES: Final = frozenset({"ago", "am", "pm", "utc"})
 # The forms in which commands and pages show a time, so that it can be pasted without quotes.
 _SHOWN_TIME: Final = re.compile(
@@ -199,8 +201,10 @@ def _negated(text: str, start: int) -> SearchTerm:
     if term.word.takes == "names":
         _check_values(replace(term.word, name=f"-{term.word.name}"), term.values, term.end)
     if _has_unsupported_wildcard(term):
-        literal = f'to exclude the character itself, write -{name}:"…*"'
-        raise Unreadable(term.end, f"-{name}: {NO_WILDCARDS}; {literal}")
+        message = f"-{name}: {NO_WILDCARDS}"
+        if term.word.name not in _WITH_OWN_SYNTAX:
+            message += f'; to exclude the character itself, write -{name}:"…*"'
+        raise Unreadable(term.end, message)
     return replace(term, start=start, text=f"-{term.text}", is_negated=True)
 
 
@@ -315,20 +319,27 @@ def _without_name(written: str, end: int) -> Unreadable:
         )
     shown = shortened(written, 60)
     if written.startswith('"'):
+        value = json.dumps(shown.strip('"') or "…", ensure_ascii=False)
         return Unreadable(
             end,
-            f"{shown} needs a field; write queue:{shown}, tag:{shown} or error:{shown}",
+            f"{shown} needs a field; write queue:{value}, tag:{value} or error:{value}",
             f"error:{written}" if len(written) > 2 and written.endswith('"') else None,
         )
     meant = written.strip("-:")
     if written.startswith("$."):
         return Unreadable(end, f"to compare arguments, write match:{shown}", f"match:{written}")
     if meant and written.startswith("-"):
-        message = f"{shown!r} needs a field; to exclude a tag, write -tag:{shown.lstrip('-')}"
+        message = (
+            f"{shown!r} needs a field; to exclude a tag, write -tag:{quoted(shown.lstrip('-'))}"
+        )
         return Unreadable(end, message, f"-tag:{quoted(meant)}")
+    if re.fullmatch(r"[\w.-]+\*", written):
+        message = f"{shown!r} needs a field; write kind:{shown} or tag:{shown}"
+        return Unreadable(end, message, f"tag:{written}")
+    value = quoted(shown)
     return Unreadable(
         end,
-        f"{shown!r} needs a field; write queue:{shown}, kind:{shown} or tag:{shown}",
+        f"{shown!r} needs a field; write queue:{value}, kind:{value} or tag:{value}",
         f"tag:{quoted(meant)}" if meant else None,
     )
 
@@ -336,7 +347,7 @@ def _without_name(written: str, end: int) -> Unreadable:
 def _cannot_compare(word: Word, operator: str, text: str, at: int) -> Unreadable:
     end = _end_of_word(text, at)
     message = f"{word.name} doesn't support {operator}; write {word.example}"
-    if word.takes in {"names", "text"}:
+    if word.takes in {"names", "text"} and word.name not in _WITH_OWN_SYNTAX:
         literal = quoted(operator + text[at:end])
         return Unreadable(end, f"{message}, or {word.name}:{literal} to search for the text itself")
     return Unreadable(end, message)
