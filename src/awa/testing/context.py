@@ -40,6 +40,7 @@ def _django_locals() -> Iterable[ContextVar[Any]]:
     """
     if sync := sys.modules.get("asgiref.sync"):
         sync.AsyncToSync.executors.current = None
-    if cache := sys.modules.get("django.core.cache"):
-        cache.caches[cache.DEFAULT_CACHE_ALIAS] = None
+    cache = sys.modules.get("django.core.cache")
+    if cache and sys.modules["django.conf"].settings.configured:
+        cache.caches["awa.testing"] = None
     return copy_context()
