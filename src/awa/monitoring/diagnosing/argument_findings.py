@@ -57,7 +57,8 @@ def _about_schedule(schedule: Row, misfits: list[mismatches.ArgumentMismatch]) -
 
 async def examples(conn: Connection, unknown: list[Row]) -> dict[tuple[str, str], Row | None]:
     """Return a job for each kind and argument among the rows of maintaining/unknown_kinds."""
-    rows = [row | {"max_rows": SEARCHED_MAX_JOBS} for row in unknown if row.get("argument")]
+    limit: Row = {"max_rows": SEARCHED_MAX_JOBS}
+    rows = [row | limit for row in unknown if row.get("argument")]
     return {
         (row["kind"], row["argument"]): await run.row(conn, "diagnosing/returned_call", row)
         for row in rows[:SEPARATE_MAX]
