@@ -1,6 +1,6 @@
 """`awa job count` and `awa why`."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Annotated, Any, Final
 
 import typer
@@ -63,8 +63,9 @@ def count(
 
 
 def _show_groups(out: Output, counts: Groups) -> None:
-    def whole(group: groups.Group) -> Mapping[str, Any]:
-        return {**group, "jobs": groups.count_of(counts, group)}
+    def parts(group: groups.Group) -> Sequence[Mapping[str, Any]]:
+        whole: list[dict[str, Any]] = [{**group, "jobs": groups.count_of(counts, group)}]
+        return group.get("variants") or whole
 
     lines = [
         {
@@ -74,7 +75,7 @@ def _show_groups(out: Output, counts: Groups) -> None:
             "error": one_line(part.get("error") or " "),
         }
         for group in counts["items"]
-        for part in group.get("variants") or [whole(group)]
+        for part in parts(group)
     ]
     columns = [
         Column("value", counts["by"].upper()),

@@ -293,13 +293,12 @@ def _summary(
 
 def _remarks(comparison: _Comparison) -> Iterator[str]:
     drawn = comparison.drawn
-    sample = comparison.sample
     counts = [f"{counted(part.jobs)} in {name}" for name, part in drawn.items() if part.rows]
     if counts and is_fleet(drawn):
         yield f"Failures by database: {', '.join(counts)}."
     if recovered := sum(failure.job_state == "completed" for failure in comparison.failures):
         yield f"Of the failed jobs, {recovered:,} completed later."
-    uses_releases = any(attempt.release or not attempt.has_runtime for attempt in sample)
+    uses_releases = any(one.release or not one.has_runtime for one in comparison.sample)
     unknown = sum(failure.release is None for failure in comparison.failures)
     if unknown and uses_releases:
         yield f"The release is unknown for {quantity(unknown, 'failed attempt')}."
