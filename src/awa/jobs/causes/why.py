@@ -252,7 +252,9 @@ def _explanation(
         "findings": [
             _finding(job_filter, comparison, contrast, mask) for contrast in comparison.findings
         ],
-        **remedy,
+        "hold": None,
+        "release": None,
+        "retry": remedy["retry"],
     }
 
 

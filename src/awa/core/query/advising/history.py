@@ -136,14 +136,15 @@ async def coverage(
     reachable = {
         name: borrow for name, borrow in as_databases(target).items() if name not in without
     }
-    gathered = await gather(reachable, lambda _, conn: run.row(conn, "advising/coverage", params))
+    gathered = await gather(reachable, lambda _, conn: run.rows(conn, "advising/coverage", params))
+    rows = [row for part in gathered.results.values() for row in part]
     others = " and ".join(state for state in ("failed", "cancelled") if state in states)
     nouns = {"completed": "completed" if JobState.COMPLETED in states else "", "others": others}
     return [
         f"The count covers {noun} jobs since {max(times).astimezone(UTC):%Y-%m-%d %H:%M} UTC, "
         "because retention deletes older ones."
         for column, noun in nouns.items()
-        if noun and (times := [row[column] for row in gathered.results.values() if row[column]])
+        if noun and (times := [row[column] for row in rows if row[column]])
     ]
 
 
