@@ -91,13 +91,13 @@ LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     crash awa.crashes := (SELECT c FROM awa.crash_of(new) c);
 BEGIN
-    INSERT INTO awa.events (at, actor, action, subject, queues, details) VALUES (
-        least(clock_timestamp(), CASE WHEN new.exit_reason IS NULL THEN new.heartbeat_at END),
-        'awa', CASE WHEN new.exit_reason IS NULL THEN 'worker.lost' ELSE 'worker.crashed' END,
+    PERFORM awa.add_event(
+        CASE WHEN new.exit_reason IS NULL THEN 'worker.lost' ELSE 'worker.crashed' END,
         new.id::text, ARRAY(SELECT jsonb_object_keys(new.queues)),
         jsonb_strip_nulls(jsonb_build_object('host', new.host, 'pid', new.pid, 'roles', new.roles,
                                              'exit', new.exit_reason, 'release', new.release,
-                                             'kinds', crash.kinds)));
+                                             'kinds', crash.kinds)),
+        'awa', NULL, p_at => CASE WHEN new.exit_reason IS NULL THEN new.heartbeat_at END);
     PERFORM awa.add_crash(crash) WHERE crash.kinds IS NOT NULL;
     RETURN NULL;
 END $$;

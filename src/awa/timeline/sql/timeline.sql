@@ -3,16 +3,17 @@ CREATE OR REPLACE FUNCTION awa.set_reason(p_reason text) RETURNS text
 LANGUAGE sql VOLATILE RETURN set_config('awa.reason', p_reason, true);
 
 -- Appends an event to the timeline, and deletes some that are older than a year. Without an actor
--- or a reason, the settings of the transaction apply.
+-- or a reason, the settings of the transaction apply. `p_at` dates an event in the past.
 -- index: events (at, id) and primary key
 CREATE OR REPLACE FUNCTION awa.add_event(p_action text, p_subject text, p_queues text[],
-                                         p_details jsonb, p_actor text, p_reason text) RETURNS void
+                                         p_details jsonb, p_actor text, p_reason text,
+                                         p_at timestamptz DEFAULT NULL) RETURNS void
 LANGUAGE sql VOLATILE AS $$
     DELETE FROM awa.events e WHERE e.id IN (
         SELECT o.id FROM awa.events o WHERE o.at < now() - interval '366 days'
          ORDER BY o.at LIMIT 10 FOR UPDATE SKIP LOCKED);
-    INSERT INTO awa.events (actor, action, subject, queues, reason, details)
-    VALUES (coalesce(p_actor, awa.actor()), p_action, p_subject, p_queues,
+    INSERT INTO awa.events (at, actor, action, subject, queues, reason, details)
+    VALUES (least(p_at, clock_timestamp()), coalesce(p_actor, awa.actor()), p_action, p_subject, p_queues,
             coalesce(p_reason, nullif(current_setting('awa.reason', true), '')),
             coalesce(p_details, '{}'));
 $$;

@@ -116,8 +116,11 @@ BEGIN
             WHERE t.release = p_release AND t.state = 'alive' AND 'worker' = ANY (t.roles)
               AND t.id <> p_runtime) THEN
         UPDATE awa.releases r SET deployed_at = clock_timestamp() WHERE r.release = p_release;
-        PERFORM awa.add_event('release.deployed', p_release, NULL, jsonb_strip_nulls(
-            jsonb_build_object('previous', previous.release)), 'awa', NULL);
+        -- It has the time of the worker's first heartbeat, so that it precedes the worker's loss.
+        PERFORM awa.add_event(
+            'release.deployed', p_release, NULL,
+            jsonb_strip_nulls(jsonb_build_object('previous', previous.release)), 'awa', NULL,
+            p_at => (SELECT t.heartbeat_at FROM awa.runtimes t WHERE t.id = p_runtime));
     END IF;
 END $$;
 
