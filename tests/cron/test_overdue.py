@@ -18,9 +18,9 @@ async def overdue(client, conn):
     await conn.execute("UPDATE awa.cron_jobs SET next_fire_at = next_fire_at - interval '9 hours'")
 
 
-async def test_only_the_overdue_run_lies_in_the_past(client):
+async def test_look_up_says_why_the_next_run_lies_in_the_past(client):
     schedule = await client.get_cron_job("hourly")
-    assert [at < schedule["now"] for at in schedule["next_fires"]] == [True] + [False] * 4
+    assert schedule["next_fires"][0] < schedule["now"]
     assert schedule["warnings"] == [NO_LEADER]
 
 

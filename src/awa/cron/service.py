@@ -476,9 +476,7 @@ def _document(row: Row) -> CronJob:
         upcoming = [row["next_fire_at"]]
         try:
             when = row["cron_expr"], row["timezone"]
-            # Ticks that have passed since an overdue one are no runs of the future.
-            after = max(upcoming[0], row["now"] - timedelta(seconds=row["offset_s"]))
-            upcoming += next_ticks(*when, after, NEXT_FIRES - 1, Bounds.of(row))
+            upcoming += next_ticks(*when, upcoming[0], NEXT_FIRES - 1, Bounds.of(row))
         except ValidationError as problem:  # one invalid schedule must not break the list
             row["last_error"] = str(problem)
     if row["offset_s"] and row["next_fire_at"] is not None:

@@ -2,7 +2,7 @@
 
 import re
 from html import unescape
-from unittest.mock import AsyncMock
+from unittest.mock import Mock
 from urllib.parse import urlencode
 
 import httpx
@@ -111,7 +111,5 @@ async def test_preview_shows_only_a_measured_duration(site: Site, monkeypatch, i
         "set_priority.priority": "1",
         "check": "1",
     }
-    monkeypatch.setattr(
-        "awa.batch.preview.counting.count.estimate", AsyncMock(return_value=estimate)
-    )
+    monkeypatch.setattr("awa.batch.preview.counting.count.estimate", Mock(return_value=estimate))
     assert ("It takes about" in await page_of(site, **fields)) == is_measured

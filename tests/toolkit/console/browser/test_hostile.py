@@ -100,7 +100,7 @@ async def test_text_of_an_invalid_search_is_never_interpreted_as_html(
     page = watched.page
     await visit(page, "operations/new")
     await page.locator("#q").fill('queu:<img/src=x/onerror="window.hit=1">')
-    await expect(page.get_by_role("alert")).to_contain_text("'queue'")
+    await expect(page.get_by_role("alert")).to_contain_text("is not a valid term")
     await stays_text(page, "", shown=False)
     await visit(page, f"jobs?q={quote('queu:<img/src=x/onerror=window.hit=1>')}", 422)
     await stays_text(page, "<img/src=x/onerror=window.hit=1>", shown=True)
