@@ -54,6 +54,20 @@ async def test_two_tenants_that_fail_while_others_succeed_are_both_found(conn, c
     assert holds == {"tag:tenant:acme", "tag:tenant:hooli"}
 
 
+async def test_finding_names_its_own_error_if_an_outage_had_another(conn, client):
+    jobs = [invoice(n) for n in range(200)]
+    await attempt(conn, jobs, is_of("acme"), error={"kind": "KeyError", "error": "total"})
+    (finding,) = (await client.explain_failures())["findings"]
+    assert "KeyError" not in finding["sentence"]  # the summary names it
+    await run(conn, {"globex": 15, "initech": 15, "hooli": 15}, error=DOWN)
+
+    found = await client.explain_failures()
+
+    assert found["summary"].startswith("ConnectionError")
+    (finding,) = [one for one in found["findings"] if "acme" in one["sentence"]]
+    assert "KeyError: total (40 of 40 failures" in finding["sentence"]
+
+
 async def test_search_of_a_finding_lists_only_its_failures(conn, client):
     await run(conn, {"acme": 7}, error=DOWN)
     start = await (await run(conn, {"acme": 12})).now()

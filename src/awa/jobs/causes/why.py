@@ -152,8 +152,7 @@ async def explain(
         for row in drawn[name].rows
     ]
     if errors:
-        main_error = await asyncio.to_thread(_main_error, errors, comparison)
-        explanation["summary"] = f"{main_error} {explanation['summary']}"
+        await asyncio.to_thread(_add_errors, explanation, errors, comparison)
     if failing and await reruns.should_exclude(failing, job_filter):
         offered: list[Remedy] = [explanation, *explanation["findings"]]
         for remedy in offered:
@@ -263,14 +262,27 @@ def _time(at: datetime, *, has_seconds: bool = False) -> str:
     return f"{at.astimezone(UTC):%Y-%m-%d %H:%M}{seconds} UTC"
 
 
-def _main_error(errors: list[Row], comparison: _Comparison) -> str:
-    """Return a sentence about the most frequent error of the failures, and when it began."""
+def _add_errors(explanation: Explanation, errors: list[Row], comparison: _Comparison) -> None:
+    """Begin with the most frequent error, and name that of each finding which has another."""
+    message, sentence = _main_error(errors, comparison)
+    explanation["summary"] = f"{sentence} {explanation['summary']}"
+    failures = list(zip(errors, comparison.failures, strict=True))
+    for finding, contrast in zip(explanation["findings"], comparison.findings, strict=True):
+        own = [error for error, failure in failures if failure.has_all(contrast.traits)]
+        own_message, sentence = _main_error(own, comparison)
+        if own_message != message:
+            finding["sentence"] += f" These have another error: {sentence}"
+
+
+def _main_error(errors: list[Row], comparison: _Comparison) -> tuple[str, str]:
+    """Return the most frequent error of the failures, and a sentence with the time it began."""
     message, failures = variants.most_frequent(errors)
     first = min(failure["at"] for failure in failures)
     has_begun = any(attempt.at_s < first.timestamp() for attempt in comparison.sample)
     since = _time(first, has_seconds=True) + ("" if has_begun else " or earlier")
     shown = one_line(message or "no message", ERROR_MAX_CHARS)
-    return f"{shown} ({len(failures):,} of {quantity(len(errors), 'failure')}, since {since})."
+    share = f"{len(failures):,} of {quantity(len(errors), 'failure')}"
+    return message, f"{shown} ({share}, since {since})."
 
 
 def _summary(

@@ -27,7 +27,7 @@ LOST_MAX_ROWS: Final = 1_000
 NOT_FOR_BREAKERS: Final = ("TerminalError", "RuntimeLost", "ProcessDied", "WorkerLostError")
 # Rare queues and kinds share their statistics, in a row without a name.
 _RARE: Final = "the less busy queues"
-_NO_ERRORS: Final = "No job is failed or in a backoff, so the cause may be over."
+_NO_ERRORS: Final = "No job is failed or in a backoff at the moment."
 
 
 def queries() -> dict[str, Query[Any]]:
