@@ -1,7 +1,7 @@
 """Give any library's connection the parts of psycopg's async interface that Awa uses on it."""
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from types import SimpleNamespace
 from typing import Any, Self
 
@@ -9,6 +9,10 @@ from psycopg.rows import dict_row, tuple_row
 
 from awa.bridge.adapter import DriverAdapter, Params, Result, Statement
 from awa.core.db.errors import mapped_errors
+
+
+class _Rollback(Exception):
+    """Ends a block that has succeeded with a rollback."""
 
 
 class Facade:
@@ -26,11 +30,13 @@ class Facade:
         return await self.adapter.origin()
 
     @asynccontextmanager
-    async def transaction(self) -> AsyncIterator[None]:
+    async def transaction(self, *, force_rollback: bool = False) -> AsyncIterator[None]:
         """Run a block atomically. After an error, the caller's transaction is still usable."""
-        with mapped_errors():
+        with mapped_errors(), suppress(_Rollback):
             async with self.adapter.atomic():
                 yield
+                if force_rollback:
+                    raise _Rollback
 
 
 class _Cursor:
