@@ -1,6 +1,7 @@
 """The form of a new operation accepts links and forms, and shows errors at their fields."""
 
 import re
+from dataclasses import replace
 from html import unescape
 from unittest.mock import Mock
 from urllib.parse import urlencode
@@ -8,7 +9,7 @@ from urllib.parse import urlencode
 import httpx
 import pytest
 
-from awa.batch.request import plan
+from awa.batch.preview.counting.tally import Situation
 from tests.fixtures.site import WAIT_S, Site
 
 
@@ -89,13 +90,15 @@ async def test_jobs_with_the_target_values_are_not_counted(site: Site) -> None:
 async def test_role_without_the_right_to_sign_a_plan_is_informed(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def unreadable(*_: object) -> None:
-        return None
+    read = Situation.read
+
+    async def without_key(*args):
+        return replace(await read(*args), secret=None)
 
     await site.enqueue(5, queue="email")
     fields = {"q": "queue:email", "op_kind": "move_queue", "move_queue.queue": "bulk", "check": "1"}
     usual = await page_of(site, **fields)
-    monkeypatch.setattr(plan, "_seal", unreadable)
+    monkeypatch.setattr(Situation, "read", without_key)
     page = await page_of(site, **fields)
     assert "awa.plan_secret" in page
     assert page.count("5 jobs") < usual.count("5 jobs")  # there is no button
