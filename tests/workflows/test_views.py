@@ -223,7 +223,7 @@ async def test_races_patches_and_blockers_are_shown(client, api, command):
     await drain(client, "default", reraise=True)
     page = (await api.get(f"/jobs/{job.id}")).text
     for text in (page, (await command("workflow", "show", job.id)).out):
-        for words in ("continued as new", "enqueued if", "new path", "won by", "has no worker"):
+        for words in ("continued as new", "enqueued if", "new path", "won by", "for a worker"):
             assert words in " ".join(text.split())
     assert "/remove-signal" in page
     await command("workflow", "remove-signal", job.id, unread)
