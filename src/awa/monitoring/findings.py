@@ -68,7 +68,7 @@ class Finding:
 
     @property
     def needs_attention(self) -> bool:
-        """Whether somebody has to act, or to know that jobs are held on purpose."""
+        """True if somebody has to act, or to know that jobs are held on purpose."""
         if self.severity is Severity.NOTE:
             return bool(self.next_step) and not self._is_routine
         return self.severity is not Severity.OK

@@ -19,7 +19,7 @@ MEASURED_MIN_JOBS: Final = 1_000
 
 @dataclass(frozen=True, slots=True)
 class Situation:
-    """What every preview needs to know about its database. See `counting/situation`."""
+    """The state of a database that every preview needs. See `counting/situation`."""
 
     now: datetime
     began_at: datetime
