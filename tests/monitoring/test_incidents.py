@@ -338,7 +338,7 @@ async def test_failures_of_a_recovered_kind_are_not_attributed_to_another(world)
         await world.conn.execute(FAILURES)
     await world.conn.execute("UPDATE awa.activity SET retried = retried + failed, failed = 0")
     (healed,) = await open_findings(world)
-    assert "may be over" in healed.next_step
+    assert healed.next_step.startswith("No job is failed or in a backoff at the moment.")
 
     await world.conn.execute(FAILURES.replace("'queue', 'default'", "'kind', 'invoice'"))
     await world.enqueue(kind="invoice")
