@@ -1,14 +1,23 @@
 """The head of a lane is written by one claim at a time, which has locked the lane."""
 
 import asyncio
+import re
 
 import pytest
 
 from awa.queues import service as queues
 from tests.concurrency.scenes import cursor_of, make_pending, move_cursor_past
-from tests.concurrency.stage import Stage
+from tests.concurrency.stage import Actor, Stage
 
 pytestmark = pytest.mark.lanes
+
+LOCK_LANE = "SELECT pg_advisory_xact_lock(awa.lane_lock(), lane_id) FROM awa.lanes"
+
+
+async def claim_without_waiting(worker: Actor, jobs: list[int]) -> None:
+    """Check that a claim returns these jobs, and never waits for another session."""
+    with pytest.raises(AssertionError, match=f"did not stop .*{re.escape(str(jobs))}"):
+        await worker.stage.until_stopped(worker, asyncio.create_task(worker.claim_ids()), None)
 
 
 async def test_claim_skips_a_lane_that_another_claim_has_locked(stage: Stage) -> None:
@@ -42,8 +51,55 @@ async def test_claim_does_not_wait_if_a_lane_is_free(stage: Stage) -> None:
     (normal,) = await first.enqueue(priority=2)
     async with first.conn.transaction():
         assert await first.claim_ids(limit=1) == [urgent]
-        with pytest.raises(AssertionError, match=rf"did not stop .*\[{normal}\]"):
-            await stage.until_stopped(second, asyncio.create_task(second.claim_ids()), None)
+        await claim_without_waiting(second, [normal])
+
+
+async def test_claim_of_a_limited_queue_does_not_wait_for_a_lane(stage: Stage) -> None:
+    """It has the queue's lock, so all claims of the queue would wait with it."""
+    worker, other = await stage.actors(2)
+    await stage.lift_lock_timeout("lock_any_lane")
+    await worker.enqueue()
+    await worker.limit(max_running=3)
+    async with other.conn.transaction():
+        await other.fetch(LOCK_LANE)
+        await claim_without_waiting(worker, [])
+
+
+async def test_claim_does_not_wait_for_a_lock_that_it_bypasses(stage: Stage) -> None:
+    worker, foreigner = await stage.actors(2)
+    await stage.lift_lock_timeout("lock_any_lane")
+    jobs = await worker.enqueue()
+    await worker.conn.execute(
+        "INSERT INTO awa.bypassed_locks (class, key) SELECT awa.lane_lock(), lane_id FROM awa.lanes"
+    )
+    async with foreigner.conn.transaction():
+        await foreigner.fetch(LOCK_LANE)
+        await claim_without_waiting(worker, jobs)
+
+
+async def test_claim_stops_waiting_for_a_stuck_lane(stage: Stage) -> None:
+    worker, other = await stage.actors(2)
+    await worker.enqueue()
+    async with other.conn.transaction():
+        await other.fetch(LOCK_LANE)
+        await worker.conn.execute("SET statement_timeout = '5s'")  # ends an endless wait
+        assert await worker.claim_ids() == []
+
+
+async def test_claim_skips_a_lane_if_its_wait_would_deadlock(stage: Stage) -> None:
+    """The server may look for deadlocks before the wait has timed out."""
+    first, second = await stage.actors(2)
+    await stage.lift_lock_timeout("lock_any_lane")
+    await first.conn.execute("SET deadlock_timeout = '1h'")
+    await second.conn.execute("SET deadlock_timeout = '1ms'")
+    here = await first.enqueue(queue="here")
+    there = await first.enqueue(queue="there")
+    async with first.conn.transaction(), stage.until_end() as stopped, second.conn.transaction():
+        assert await first.claim_ids(queue="here") == here
+        assert await second.claim_ids(queue="there") == there
+        await stopped.enter_async_context(first.blocked(first.claim_ids(queue="there")))
+        assert await second.claim_ids(queue="here") == []
+    await stage.audit()
 
 
 async def test_lanes_lock_is_not_taken_for_a_foreign_one(stage: Stage) -> None:
@@ -170,6 +226,14 @@ async def test_cursor_stops_before_an_enqueue_that_has_not_committed(stage: Stag
         assert await worker.claim_ids() == jobs
         assert await cursor_of(worker) == job
     assert await worker.claim_ids() == [job]
+
+
+async def test_cursor_passes_moved_jobs_after_the_last_claimed_one(stage: Stage) -> None:
+    (worker,) = await stage.actors(1)
+    job, *moved = await worker.enqueue(30)
+    await worker.move(moved, "other")
+    assert await worker.claim_ids() == [job]
+    assert await cursor_of(worker) > moved[-1]
 
 
 async def test_cursor_passes_a_locked_job_after_the_last_claimed_one(stage: Stage) -> None:

@@ -3,13 +3,14 @@
 import pytest
 
 from awa.core.engine.maintaining import maintenance_tasks
-from tests.concurrency.scenes import move_cursor_past
+from tests.concurrency.scenes import make_pending, move_cursor_past
 from tests.concurrency.stage import Actor, Stage
 from tests.fixtures.waiting import eventually
 
 pytestmark = pytest.mark.lanes
 
 FREEZE_SNAPSHOT = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT FROM awa.ring"
+NEW_HEADS = "SELECT count(*) FROM awa.lane_claims WHERE slot = 1"
 # Plans lock the tables of all slots, but only the indexes that they open.
 OPENED_SLOTS = r"""
     SELECT array_agg(DISTINCT substring(c.relname FROM '_(\d)_')::int)
@@ -66,8 +67,48 @@ async def test_idle_lane_is_settled_with_one_head(stage: Stage) -> None:
     for _ in range(3):
         await worker.enqueue(queue="other")
         assert await worker.claim_ids() == []
-    assert await worker.fetch("SELECT count(*) FROM awa.lane_claims WHERE slot = 1") == (1,)
+    assert await worker.fetch(NEW_HEADS) == (1,)
     await stage.audit()
+
+
+async def test_idle_lane_gets_no_head_until_its_snapshot_is_beyond_the_seal(stage: Stage) -> None:
+    worker, other = await stage.actors(2)
+    await move_cursor_past(worker)
+    await worker.rotate()
+    await eventually(lambda: try_to_seal(worker))
+    async with other.conn.transaction():
+        (txid,) = await other.fetch("SELECT pg_current_xact_id()::text")
+        await worker.conn.execute("UPDATE awa.ring SET sealed_txid = %s::xid8", [txid])
+        await worker.enqueue(queue="other")
+        assert await worker.claim_ids() == []
+    assert await worker.fetch(NEW_HEADS) == (0,)
+
+
+async def test_idle_lane_gets_no_head_while_a_job_is_pending(stage: Stage) -> None:
+    worker, mover = await stage.actors(2)
+    jobs = await make_pending(worker, mover)
+    await worker.rotate()
+    await seal(worker)
+    async with mover.rolled_back():
+        await mover.lock(jobs)
+        await worker.enqueue(queue="other")
+        assert await worker.claim_ids() == []
+    assert await worker.fetch(NEW_HEADS) == (0,)
+
+
+async def test_idle_lane_gets_no_head_from_a_caller_that_ignores_the_seal(stage: Stage) -> None:
+    """Such a caller never finds the lane settled, so each of its polls would write a head."""
+    (worker,) = await stage.actors(1)
+    await move_cursor_past(worker)
+    await worker.rotate()
+    await seal(worker)
+    await worker.enqueue(queue="other")
+    assert await worker.fetch(
+        "SELECT o_jobs FROM awa.lanes, awa.claim_lane(%s, lane_id, 10, now(), NULL)"
+        " WHERE queue = 'default'",
+        worker.runtime_id,
+    ) == (0,)
+    assert await worker.fetch(NEW_HEADS) == (0,)
 
 
 async def test_idle_installation_writes_no_head_into_an_empty_slot(stage: Stage) -> None:
@@ -202,3 +243,43 @@ async def test_seal_waits_for_a_rotation_in_another_session(stage: Stage) -> Non
             await producer.conn.execute(FREEZE_SNAPSHOT)
             sealing = await stopped.enter_async_context(leader.blocked(try_to_seal(leader)))
         assert not sealing.result()
+
+
+async def test_seal_covers_the_jobs_of_its_own_transaction(stage: Stage) -> None:
+    """Its snapshot ends before its own ID, unless a younger transaction has ended."""
+    leader, rotator, other = await stage.actors(3)
+    await leader.enqueue()
+
+    async def seal_beyond_own_snapshot() -> bool:
+        async with other.conn.transaction(), leader.conn.transaction():
+            async with rotator.conn.transaction():
+                assert await rotator.rotate() == "rotated"
+                await other.fetch("SELECT pg_current_xact_id()")
+                await leader.enqueue()  # into the slot that is being closed
+            is_sealed = await try_to_seal(leader)
+            is_beyond, is_covered = await leader.fetch(
+                "SELECT pg_current_xact_id() > pg_snapshot_xmax(pg_current_snapshot()),"
+                " sealed_txid >= pg_current_xact_id() FROM awa.ring"
+            )
+        assert is_covered or not is_sealed
+        # Any transaction of the server can spoil the scene, so prepare another try.
+        await leader.conn.execute("UPDATE awa.ring SET current_slot = 0")
+        return is_sealed and bool(is_beyond)
+
+    await eventually(seal_beyond_own_snapshot)
+
+
+async def test_slots_are_sealed_again_after_a_restore(stage: Stage) -> None:
+    """No snapshot would pass the other cluster's transaction ID, so no lane could be settled."""
+    (worker,) = await stage.actors(1)
+    jobs = await worker.enqueue()
+    await worker.rotate()
+    await seal(worker)
+    await worker.conn.execute(
+        "UPDATE awa.ring SET system_identifier = 1, sealed_txid = '1000000000000'"
+    )
+    assert await maintenance_tasks.repair_after_restore(worker.conn)
+    await eventually(lambda: try_to_seal(worker))
+    assert await worker.fetch("SELECT sealed_txid < pg_current_xact_id() FROM awa.ring") == (True,)
+    assert await worker.claim_ids() == jobs
+    await stage.audit()

@@ -1,5 +1,7 @@
 """Guards of claims: row locks, tombstones, pending positions and the head of the lane."""
 
+from psycopg.errors import DeadlockDetected, LockNotAvailable, QueryCanceled
+
 from tests.concurrency import (
     test_claim_and_move,
     test_claim_heads,
@@ -175,6 +177,49 @@ MUTATIONS = (
         "a claim waits only if no lane is free",
         (Rewrite("claiming/claim", "IF awa.try_lane(candidate.lane_id) THEN", "IF false THEN"),),
         test_claim_heads.test_claim_does_not_wait_if_a_lane_is_free,
+    ),
+    Mutation(
+        "a claim of a limited queue doesn't wait for a lane",
+        (Rewrite("claiming/claim", "NOT (is_limited OR", "NOT ("),),
+        test_claim_heads.test_claim_of_a_limited_queue_does_not_wait_for_a_lane,
+    ),
+    Mutation(
+        "a claim doesn't wait for a bypassed lock",
+        (Rewrite("claiming/claim", "OR plan.may_bypass OR", "OR"),),
+        test_claim_heads.test_claim_does_not_wait_for_a_lock_that_it_bypasses,
+    ),
+    Mutation(
+        "the wait for a lane is limited",
+        (Rewrite("claiming/claim", "SET lock_timeout = '10ms'", ""),),
+        test_claim_heads.test_claim_stops_waiting_for_a_stuck_lane,
+        database_error=QueryCanceled,
+    ),
+    Mutation(
+        "a claim continues after its wait has timed out",
+        (Rewrite("claiming/claim", "lock_not_available OR", ""),),
+        test_claim_heads.test_claim_stops_waiting_for_a_stuck_lane,
+        database_error=LockNotAvailable,
+    ),
+    Mutation(
+        "a claim continues after its wait has deadlocked",
+        (Rewrite("claiming/claim", "OR deadlock_detected", ""),),
+        test_claim_heads.test_claim_skips_a_lane_if_its_wait_would_deadlock,
+        database_error=DeadlockDetected,
+    ),
+    Mutation(
+        "the cursor stops before open enqueues",
+        (Rewrite("lanes/claim_lane", "(o_jobs > 0 OR new_job_limit < p_limit)", "false"),),
+        test_claim_heads.test_cursor_stops_before_an_enqueue_that_has_not_committed,
+    ),
+    Mutation(
+        "the cursor of an idle lane passes the positions of other lanes",
+        (Rewrite("lanes/claim_lane", "(o_jobs > 0 OR new_job_limit < p_limit)", "true"),),
+        test_claim_heads.test_cursor_never_passes_positions_that_are_not_yet_assigned,
+    ),
+    Mutation(
+        "the cursor passes the tombstones of its window",
+        (Rewrite("lanes/claim_lane", "AND tombstoned IS NULL", ""),),
+        test_claim_heads.test_cursor_passes_moved_jobs_after_the_last_claimed_one,
     ),
     Mutation(
         "the cursor passes all pending positions",

@@ -60,4 +60,44 @@ MUTATIONS = (
         (Rewrite("lanes/rotate", "awa.has_writers(s.slot)", "false"),),
         races.test_open_enqueue_into_a_closed_slot_delays_the_seal,
     ),
+    Mutation(
+        "a seal covers its own transaction",
+        (Rewrite("lanes/rotate", ", pg_current_xact_id()),", "),"),),
+        races.test_seal_covers_the_jobs_of_its_own_transaction,
+    ),
+    Mutation(
+        "a restore ends the seal",
+        (Rewrite("lanes/recover", "sealed_txid = NULL, sealed_seq = NULL,", ""),),
+        races.test_slots_are_sealed_again_after_a_restore,
+    ),
+    Mutation(
+        "a claim from a settled lane leaves the closed slots out",
+        (Rewrite("lanes/claim_lane", "is_settled OR only_slot", "only_slot"),),
+        races.test_claim_from_a_settled_lane_opens_only_the_current_slot,
+    ),
+    Mutation(
+        "an idle lane gets a head that settles it",
+        (Rewrite("lanes/claim_lane", "AND can_settle", "AND false"),),
+        races.test_idle_lane_is_settled_with_one_head,
+    ),
+    Mutation(
+        "an idle lane is settled only once",
+        (Rewrite("lanes/claim_lane", "only_slot IS NULL AND p_slot", "p_slot"),),
+        races.test_idle_lane_is_settled_with_one_head,
+    ),
+    Mutation(
+        "an idle lane is settled only by a snapshot beyond the seal",
+        (Rewrite("lanes/claim_lane", "AND can_settle", ""),),
+        races.test_idle_lane_gets_no_head_until_its_snapshot_is_beyond_the_seal,
+    ),
+    Mutation(
+        "an idle lane is settled only without pending jobs",
+        (Rewrite("lanes/claim_lane", "can_settle AND isempty(pending)", "can_settle"),),
+        races.test_idle_lane_gets_no_head_while_a_job_is_pending,
+    ),
+    Mutation(
+        "an idle lane is settled only by a caller that has seen the seal",
+        (Rewrite("lanes/claim_lane", "AND p_slot = open_slot", ""),),
+        races.test_idle_lane_gets_no_head_from_a_caller_that_ignores_the_seal,
+    ),
 )
