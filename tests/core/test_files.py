@@ -106,6 +106,7 @@ def test_values_are_exact_in_every_layout(indent, save):
     [
         *('"\\ud800"', '"\\ud800\\u0041"', '"\\udc00"', '{"a": 1, "a": 1}', "9007199254740993.0"),
         *("1e400", "NaN", "01", "[1,]", "secret", pytest.param("1" * 5000, id="long")),
+        *("+15550100", "+0.5", "-007", "1_000", "1.", ".5", "\N{FULLWIDTH DIGIT SEVEN}", "-inf"),
     ],
 )
 def test_values_that_would_change_are_refused_in_every_layout(value, space, save):
@@ -144,6 +145,7 @@ def test_objects_may_be_cut_anywhere_by_the_end_of_a_block(objects, indent, how)
     data = SAVED[how](json.dumps(objects, indent=indent))
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(files, "PART_MAX_CHARS", 3)
+        patch.setattr(json_objects, "AHEAD_CHARS", 1)
         patch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(data)))
         found = json_objects.objects_of(
             files.File("-", "file"), wrapper="jobs", max_chars=10**6, hint=""
@@ -157,8 +159,9 @@ def test_objects_may_be_cut_anywhere_by_the_end_of_a_block(objects, indent, how)
         (LINES.encode() + '{"kind": "é"}'.encode("cp1252"), "line 3 .* not UTF-8"),
         (LINES.encode() + '{"kind": "a"}'.encode("utf-16-le"), "not UTF-8"),
         (b"PK\x03\x04\x14\x00", "not UTF-8"),
-        ('{"kind":\n"a"}1', "follows"),
-        ('{"kind":\n"a"}"\n' + LINES, "follows"),
+        ('{"kind":\n"a"}1', "line 2 .* not a JSON object"),
+        ('{"kind":\n"a"}"\n' + LINES, "line 2 .* not a JSON object"),
+        (LINES + '{"kind": "a",\n"args": {"to": +1}}\n' + LINES, "line 3 .* is in line 4"),
         (json.dumps(JOBS)[:-1], "ends before"),
         (json.dumps({"jobs": JOBS, "queue": "a"}), "only key"),
         (LINES + '{"kind": "a",\n"args": {', "line 3 .* ends inside"),

@@ -171,7 +171,7 @@ class LossyJsonError(ValueError):
     """A JSON text can't be read without changing or dropping one of its values."""
 
 
-def without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     """Return an object's pairs as a dictionary. Raises LossyJsonError if a key repeats."""
     document = dict(pairs)
     if len(document) < len(pairs):
@@ -180,7 +180,7 @@ def without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return document
 
 
-def exact_float(text: str) -> float:
+def _exact_float(text: str) -> float:
     """Return the number, unless a float lacks some of its digits."""
     number = float(text)
     # A float keeps any 15 decimal digits, except near the ends of its range.
@@ -202,7 +202,7 @@ def _refuse_constant(name: str) -> NoReturn:
 
 
 STRICT: Final = json.JSONDecoder(
-    object_pairs_hook=without_duplicates, parse_float=exact_float, parse_constant=_refuse_constant
+    object_pairs_hook=_without_duplicates, parse_float=_exact_float, parse_constant=_refuse_constant
 )
 """The decoder of `loads_strictly`, for a value that is part of a longer text."""
 

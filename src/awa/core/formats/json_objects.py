@@ -1,29 +1,25 @@
 """Read the JSON objects of a file one at a time, so that its size doesn't matter.
 
 The objects may follow each other, on one line each or pretty-printed. They may also be the items of
-an array, or of an array in an object such as `{"jobs": […]}`.
+an array, or of an array in an object such as `{"jobs": […]}`. This module only passes the brackets
+and commas around the objects. The decoder of `loads_strictly` reads each object.
 """
 
 import re
 from collections.abc import Iterator
-from contextlib import closing, suppress
-from decimal import Decimal
+from contextlib import closing
 from json import JSONDecodeError
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from awa.core.errors import ValidationError
 from awa.core.formats.files import MARK, File
-from awa.core.json import STRICT, LossyJsonError, exact_float, without_duplicates
+from awa.core.json import STRICT, LossyJsonError
 
-NESTING_MAX_LEVELS: Final = 1_000
+# Enough for the start of a wrapper, and for most pretty-printed objects.
+AHEAD_CHARS: Final = 4_096
 
 # Files that were joined have a mark in between, and DOS programs end a file with Ctrl-Z.
 _START: Final = re.compile(rf"[^\s,{MARK}\x1a]")
-# A bracket that may end an object. ijson frees its buffer only if a part ends outside a string.
-_END: Final = re.compile(
-    rf"""(?x) [}}\]] (?= \s* (?: [{MARK}\x1a] | \{{\s*" | ,\s* (?: [\]{MARK}\x1a] | $ )
-                            | ,\s* [{{\[] \s* (?: ["{{}}\]] | $ ) ) )"""
-)
 
 Objects = Iterator[tuple[int, dict[str, Any]]]
 
@@ -34,155 +30,117 @@ def objects_of(file: File, *, wrapper: str, max_chars: int, hint: str) -> Object
     `wrapper` is the key of an object that holds the array, `max_chars` the limit of one object, and
     `hint` describes the expected form.
     """
-    reader = _Reader(file, wrapper, max_chars, hint)
-    try:
-        with closing(file.lines()) as lines:
-            for line, text in lines:
-                yield from reader.read(line, text)
-        reader.check_end()
-    except LossyJsonError as error:
-        raise file.error(f"it has a {error}", line=reader.start) from None
-    except MemoryError:
-        raise reader.error("this object is too large for the available memory") from None
-    finally:
-        reader.close()
+    with closing(file.lines()) as lines:
+        yield from _Reader(file, lines, wrapper, max_chars, hint).objects()
 
 
 class _Reader:
-    """Builds objects from the events of ijson, with the checks of `loads_strictly`."""
+    """A position in a file, and the text that has been read beyond it."""
 
-    def __init__(self, file: File, wrapper: str, max_chars: int, hint: str) -> None:
-        # The backend in C changes lone surrogates silently, and crashes on very long integers.
-        from ijson import JSONError, get_backend, sendable_list
-
+    def __init__(
+        self, file: File, lines: Iterator[tuple[int, str]], wrapper: str, max_chars: int, hint: str
+    ) -> None:
         self._file = file
+        self._lines = lines
         self._wrapper = wrapper
-        self._object = re.compile(rf'\{{(?!\s*"{wrapper}")', re.IGNORECASE)
+        self._opening = re.compile(rf'\[|\{{\s*"{wrapper}"\s*:\s*\[', re.IGNORECASE)
         self._max_chars = max_chars
         self._hint = hint
-        self._events = sendable_list()
-        self._parser = get_backend("python").basic_parse_coro(self._events, multiple_values=True)
-        self._syntax_errors = (JSONError, JSONDecodeError)
-        self._around = ""  # the open brackets around the objects
-        self._open: list[list[Any]] = []  # the keys and values of each open level of an object
-        self._has_arrays: bool | None = None  # the start of the file decides
-        self._needs_comma = False
-        self._chars = 0
-        self.start = 1
+        self._text = ""
+        self._at = 0
+        self._line = 1
 
-    def error(self, problem: str) -> ValidationError:
-        return self._file.error(problem, line=self.start, hint=self._hint)
+    def objects(self) -> Objects:
+        has_arrays = self._next() and self._opening.match(self._text, self._at)
+        while self._next():
+            if has_arrays and (opening := self._opening.match(self._text, self._at)):
+                self._advance(opening.end())
+                yield from self._items()
+                if opening[0] != "[":
+                    self._pass_end_of_wrapper()
+            else:
+                yield self._line, self._object()
 
-    def read(self, line: int, text: str) -> Objects:
-        """Yield the objects that end in a line, or in a part of a long line."""
-        at = 0
-        while at < len(text):
-            if not self._open and self._around != "{":
-                if not (first := _START.search(text, at)):
-                    return
-                at = first.start()
-                self.start = line
-                if first[0] not in "{[]":
-                    raise self.error("not a JSON object")
-                if whole := self._on_one_line(text, at):
-                    self._has_arrays = bool(self._has_arrays)
-                    yield line, whole[0]
-                    at = whole[1] + text.startswith("\n", whole[1])
-                    continue
-                if self._needs_comma and first[0] != "]":
-                    self._send(line, ",")
-            end = found.end() if (found := _END.search(text, at)) else len(text)
-            yield from self._streamed(line, text[at:end])
-            at = end
+    def _items(self) -> Objects:
+        while (character := self._next()) != "]":
+            if not character:
+                raise self._error('not JSON: the file ends before the "]" of its array')
+            yield self._line, self._object()
+        self._at += 1
 
-    def check_end(self) -> None:
-        if self._open or self._around == "{":
-            raise self.error("not JSON: the file ends inside this object")
-        if self._around:
-            raise self.error('not JSON: the file ends before the "]" of its array')
-        self._send(self.start, "[]")  # ijson holds back the start of a word or a string
-        if len(self._events) != len("[]"):
-            raise self.error("not JSON: something follows the last object")
+    def _pass_end_of_wrapper(self) -> None:
+        if self._next() != "}":
+            raise self._error(f'expected "}}", because "{self._wrapper}" must be the only key')
+        self._at += 1
 
-    def close(self) -> None:
-        with suppress(*self._syntax_errors):  # `check_end` reports an incomplete file
-            self._parser.close()
-
-    def _on_one_line(self, text: str, at: int) -> tuple[dict[str, Any], int] | None:
-        """Return an object that needs no streaming, which is ten times slower, and its end."""
-        if self._object.match(text, at):
+    def _object(self) -> dict[str, Any]:
+        if self._text[self._at] != "{":
+            raise self._error("not a JSON object")
+        while True:
             try:
-                return STRICT.raw_decode(text, at)
-            except LossyJsonError:
-                if text.endswith("\n"):  # otherwise a number may be cut off
-                    raise
-            except ValueError, RecursionError:
-                return None  # the object goes on, or ijson will report the mistake
-        return None
+                document, end = STRICT.raw_decode(self._text, self._at)
+            except ValueError as error:
+                if not (self._may_be_cut_off(error) and self._read_more_of_object()):
+                    raise self._refusal(error) from None
+            except RecursionError:
+                raise self._error("this object is nested too deeply") from None
+            except MemoryError:
+                raise self._error("this object is too large for the available memory") from None
+            else:
+                self._advance(end)
+                return cast("dict[str, Any]", document)
 
-    def _streamed(self, line: int, part: str) -> Objects:
-        self._chars += len(part)
-        if self._chars > self._max_chars:
+    def _may_be_cut_off(self, error: ValueError) -> bool:
+        """Return whether more text could heal an error. No word or string spans two lines."""
+        if isinstance(error, JSONDecodeError):
+            return self._text.find("\n", error.pos) < 0
+        return not self._text.endswith("\n")
+
+    def _read_more_of_object(self) -> bool:
+        """Double the object's text, so that all attempts cost at most twice the last one."""
+        chars = len(self._text) - self._at
+        if chars > self._max_chars:
             limit = f"the limit of {self._max_chars:,} characters"
-            raise self.error(f"this object is longer than {limit}")
-        self._send(line, part)
-        for event, value in self._events:
-            if not self._open:
-                self._between_objects(line, event)
-            elif (whole := self._in_object(event, value)) is not None:
-                self._has_arrays = bool(self._has_arrays)
-                self._needs_comma = bool(self._around)
-                self._chars = 0
-                yield self.start, whole
-        self._events.clear()
+            raise self._error(f"this object is longer than {limit}")
+        return self._read(min(chars, self._max_chars + 1 - chars))
 
-    def _send(self, line: int, part: str) -> None:
-        try:
-            self._parser.send(part.encode())
-        except self._syntax_errors:  # their texts repeat the file's contents
-            raise self.error(f"not JSON: the mistake is in line {line}") from None
+    def _refusal(self, error: ValueError) -> ValidationError:
+        if isinstance(error, LossyJsonError):
+            return self._file.error(f"it has a {error}", line=self._line)
+        if not isinstance(error, JSONDecodeError):
+            return self._error("this object has an integer with too many digits")
+        if error.pos == len(self._text):
+            return self._error("not JSON: the file ends inside this object")
+        line = self._line + self._text.count("\n", self._at, error.pos)
+        return self._error(f"not JSON: the mistake is in line {line}")
 
-    def _between_objects(self, line: int, event: str) -> None:
-        self.start = line
-        self._needs_comma = False
-        if event == "start_map":
-            self._open.append([])
-        elif event == "start_array" and self._takes_array():
-            self._around = "["
-            self._has_arrays = True
-        elif event in ("end_array", "end_map"):
-            self._around = self._around[:-1]
-        elif event == "map_key":
-            raise self.error(f'expected "}}", because "{self._wrapper}" must be the only key')
-        else:
-            raise self.error("not a JSON object")
+    def _next(self) -> str:
+        """Go to the next character that matters, and return it, or nothing at the file's end."""
+        while not (found := _START.search(self._text, self._at)):
+            self._advance(len(self._text))
+            if not self._read(AHEAD_CHARS):
+                return ""
+        self._advance(found.start())
+        if len(self._text) - self._at < AHEAD_CHARS:
+            self._read(AHEAD_CHARS)
+        return found[0]
 
-    def _in_object(self, event: str, value: Any) -> dict[str, Any] | None:
-        """Add an event to the open object, and return the object if it is complete."""
-        if event == "start_array" and self._is_wrapper():
-            self._around = "{["
-            self._has_arrays = True
-            self._open.clear()
-        elif event in ("start_map", "start_array"):
-            if len(self._open) == NESTING_MAX_LEVELS:
-                raise self.error("this object is nested too deeply")
-            self._open.append([])
-        elif event == "end_map":
-            items = self._open.pop()
-            document = without_duplicates(list(zip(items[::2], items[1::2], strict=True)))
-            if not self._open:
-                return document
-            self._open[-1].append(document)
-        elif event == "end_array":
-            self._open[-2].append(self._open.pop())
-        else:
-            self._open[-1].append(exact_float(str(value)) if type(value) is Decimal else value)
-        return None
+    def _advance(self, to: int) -> None:
+        self._line += self._text.count("\n", self._at, to)
+        self._at = to
 
-    def _is_wrapper(self) -> bool:
-        first, *inner = self._open
-        is_first_key = not inner and len(first) == 1
-        return is_first_key and first[0].lower() == self._wrapper and self._takes_array()
+    def _read(self, chars: int) -> bool:
+        """Add at least so many characters, or all that remain. Return whether there were any."""
+        parts = [self._text[self._at :]]
+        for _, part in self._lines:
+            parts.append(part)
+            if (chars := chars - len(part)) <= 0:
+                break
+        if len(parts) == 1:
+            return False
+        self._text = "".join(parts)
+        self._at = 0
+        return True
 
-    def _takes_array(self) -> bool:
-        return not self._around and self._has_arrays is not False
+    def _error(self, problem: str) -> ValidationError:
+        return self._file.error(problem, line=self._line, hint=self._hint)
