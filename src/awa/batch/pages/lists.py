@@ -28,7 +28,7 @@ from awa.toolkit.console.render import render
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, served
 from awa.toolkit.http.fleet import target_of
-from awa.toolkit.http.forms import Form, read_form, takes_files
+from awa.toolkit.http.forms import PASTED, Form, read_form, takes_files
 from awa.toolkit.http.shares import Use
 
 # Shorter lists are written out in the search, which needs no right to change anything.
@@ -101,7 +101,7 @@ def _replaced(operation: OperationForm, path: str | None) -> list[Chip]:
 
 
 def _read(form: Form, searched: JobFilter | None) -> tuple[JobFilter, Reading]:
-    pasted = form.get("values")
+    pasted = form.get(PASTED)
     uploaded = form.files.get("file")
     if bool(pasted.strip()) == bool(uploaded):
         raise ValidationError("choose a file or paste a list" + (", not both" if uploaded else ""))

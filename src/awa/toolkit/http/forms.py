@@ -1,12 +1,14 @@
 """Read the forms of pages, with the same limits and checks as JSON bodies."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from urllib.parse import parse_qsl
 
 from fastapi import Request
+from python_multipart.exceptions import FormParserError
+from python_multipart.multipart import Field, File, FormParser, parse_options_header
 from starlette.exceptions import HTTPException
-from starlette.formparsers import MultiPartException, MultiPartParser
 
 from awa.core.errors import invalid_field
 from awa.core.query.redaction.marks import refuse_marks
@@ -70,6 +72,7 @@ def _too_large(max_bytes: int) -> HTTPException:
 FORM_MAX_BYTES = 1024 * 1024
 FORM_MAX_FIELDS = 5_000
 UPLOAD_MAX_BYTES = 32 * 1024 * 1024
+PASTED = "values"
 _MULTIPART = "multipart/form-data"
 _FORM = "application/x-www-form-urlencoded"
 _ANY_FORM = frozenset({_FORM, _MULTIPART, "text/plain"})
@@ -124,14 +127,16 @@ async def read_form(request: Request) -> Form:
 
 
 def takes_files[T](endpoint: T) -> T:
-    """Declare that the form of an endpoint may contain files."""
+    """Declare that the form of an endpoint may contain a file, or its text in `PASTED`."""
     vars(endpoint)["takes_files"] = True
     return endpoint
 
 
 async def _read(request: Request) -> Form:
     if media_type(request) == _MULTIPART and hasattr(request.scope.get("endpoint"), "takes_files"):
-        return await _parse_parts(request, await read_bounded(request, UPLOAD_MAX_BYTES))
+        _, options = parse_options_header(request.headers["content-type"])
+        parse = partial(_parse_parts, options.get(b"boundary"))
+        return await parsed(request, await read_bounded(request, UPLOAD_MAX_BYTES), parse)
     if media_type(request) != _FORM:
         raise HTTPException(415, f"the body must be a form: Content-Type: {_FORM}")
     return await parsed(request, await read_bounded(request, FORM_MAX_BYTES), _parse)
@@ -152,27 +157,40 @@ def _parse(body: bytes) -> Form:
     return _checked(pairs)
 
 
-async def _parse_parts(request: Request, body: bytes) -> Form:
-    async def blocks() -> AsyncGenerator[bytes]:
-        for start in range(0, len(body), INLINE_MAX_BYTES):
-            yield body[start : start + INLINE_MAX_BYTES]
-            await asyncio.sleep(0)  # the loop may be the application's
+def _parse_parts(boundary: bytes | None, body: bytes) -> Form:
+    fields, files = _parts(boundary, body)
+    texts = [(field.field_name or b"", field.value or b"") for field in fields]
+    if sum(len(name + text) for name, text in texts if name != PASTED.encode()) > FORM_MAX_BYTES:
+        raise HTTPException(413, f"the form's fields are longer than {FORM_MAX_BYTES} bytes")
+    try:
+        form = _checked([(name.decode(), text.decode()) for name, text in texts])
+        for file in files:
+            if file.field_name and file.file_name:  # its name is empty if no file was chosen
+                file.file_object.seek(0)
+                content = file.file_object.read()
+                form.files[file.field_name.decode()] = (file.file_name.decode()[:200], content)
+    except UnicodeDecodeError:
+        raise invalid_field("form", "is not UTF-8 text") from None
+    return form
 
+
+def _parts(boundary: bytes | None, body: bytes) -> tuple[list[Field], list[File]]:
     if not body.endswith((b"--", b"--\r\n")):  # the parser would leave out the last part
         raise invalid_field("form", "is incomplete")
-    parser = MultiPartParser(request.headers, blocks(), max_files=1, max_part_size=len(body))
-    parser.spool_max_size = len(body)  # a list may have personal data, which stays off the disk
+    fields: list[Field] = []
+    files: list[File] = []
+    # A list may have personal data, which stays off the disk.
+    config = {"MAX_MEMORY_FILE_SIZE": len(body)}
     try:
-        parts = (await parser.parse()).multi_items()
-    except MultiPartException as error:
-        raise invalid_field("form", error.message) from None
-    form = _checked([(name, part) for name, part in parts if isinstance(part, str)])
-    for name, part in parts:
-        if not isinstance(part, str):
-            with part.file as file:
-                if part.filename:  # it is empty if no file was chosen
-                    form.files[name] = (part.filename[:200], file.read())
-    return form
+        parser = FormParser(_MULTIPART, fields.append, files.append, None, boundary, config=config)
+        for start in range(0, len(body), INLINE_MAX_BYTES):
+            parser.write(body[start : start + INLINE_MAX_BYTES])
+            if len(fields) > FORM_MAX_FIELDS or len(files) > 1:
+                raise invalid_field("form", f"has more than {FORM_MAX_FIELDS} fields or one file")
+        parser.finalize()
+    except FormParserError:
+        raise invalid_field("form", f"is not valid {_MULTIPART}") from None
+    return fields, files
 
 
 def _checked(pairs: Sequence[tuple[str, str]]) -> Form:
