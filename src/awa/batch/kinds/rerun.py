@@ -1,7 +1,6 @@
 """The kind `rerun`: run completed jobs again, as new jobs."""
 
 from collections.abc import Mapping
-from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any, ClassVar, Final, Self
 
@@ -20,10 +19,14 @@ from awa.batch.kinds.base import (
 )
 from awa.batch.kinds.changes import DUE, Changes
 from awa.batch.kinds.effects import RELOCATED, SPREAD, Effect, values
-from awa.batch.kinds.sources import COMPLETED, EVERYTHING, UNDONE_COPIES, JobSource
+from awa.batch.kinds.sources import (
+    COMPLETED,
+    COMPLETED_OR_FAILED,
+    UNDONE_COPIES,
+    JobSource,
+)
 from awa.core.checks import check_kind
 from awa.core.command import Command
-from awa.core.db import run
 from awa.core.db.run import Row
 from awa.core.errors import invalid_field
 from awa.core.pydantic_errors import checked_by
@@ -36,13 +39,7 @@ from awa.core.warning_codes import Code, Coded
 EXAMINED_MAX_WORKFLOWS: Final = 10_000
 NAMED_MAX_STEPS: Final = 20
 
-_COMPLETED_OR_FAILED: Final = replace(
-    COMPLETED,
-    by_id=run.statement("kinds/completed_or_failed").format(jobs=EVERYTHING.by_id),
-    by_walk=run.statement("kinds/completed_or_failed").format(jobs=EVERYTHING.by_walk),
-    ended=True,
-    letters=None,
-)
+
 _BY_RELEASE: Final = (
     "The term release: matches the last attempt of a workflow, and its step {step} may have run on "
     "another release. So this search can miss affected workflows, and include others. To select "
@@ -126,7 +123,7 @@ class Rerun(Kind):
 
     @property
     def jobs(self) -> JobSource:
-        return _COMPLETED_OR_FAILED if JobState.FAILED in self.states else self.source
+        return COMPLETED_OR_FAILED if JobState.FAILED in self.states else self.source
 
     @property
     def statement(self) -> str:

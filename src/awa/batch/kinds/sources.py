@@ -100,12 +100,12 @@ def _ended(*states: str, letters: bool = False) -> JobSource:
     )
 
 
-def _or_running(source: JobSource) -> JobSource:
-    return replace(
-        source,
-        by_id=_statement("kinds/unended_or_running", jobs=source.by_id),
-        by_walk=_statement("kinds/unended_or_running", jobs=source.by_walk),
+def _derived(source: JobSource, name: str, **holes: sql.Composable) -> JobSource:
+    """Return a source whose two relations are those of a statement about these {jobs}."""
+    by_id, by_walk = (
+        _statement(name, jobs=jobs, **holes) for jobs in (source.by_id, source.by_walk)
     )
+    return replace(source, by_id=by_id, by_walk=by_walk)
 
 
 WAITING: Final = JobSource(
@@ -114,37 +114,21 @@ WAITING: Final = JobSource(
 DUPLICATES: Final = JobSource(
     WAITING.by_id, WAITING.by_walk, lambda _: ("compared",), comparison="kinds/duplicates"
 )
-WAITING_OR_RUNNING: Final = _or_running(replace(WAITING, phases=_running_phases))
-UNENDED_OR_RUNNING: Final = _or_running(
-    JobSource(
-        _statement("kinds/unended_by_id"), _statement("kinds/unended_by_walk"), _running_phases
-    )
-)
+WAITING_OR_RUNNING: Final = replace(_derived(WAITING, "kinds/or_running"), phases=_running_phases)
+_UNENDED: Final = replace(_derived(WAITING, "kinds/unended"), phases=_running_phases)
+UNENDED_OR_RUNNING: Final = _derived(_UNENDED, "kinds/or_running")
 FAILED: Final = _ended("failed")
 FAILED_OR_CANCELLED: Final = _ended("failed", "cancelled")
 DEAD_LETTERS: Final = _ended("failed", letters=True)
 _RETRIABLE: Final = _statement("kinds/retriable", jobs=FAILED_OR_CANCELLED.by_id)
 RETRIABLE: Final = JobSource(_RETRIABLE, _RETRIABLE, _retriable_phases, ended=True)
-RETRIABLE_OR_AVAILABLE: Final = JobSource(
-    _statement("kinds/or_available", jobs=_RETRIABLE, waiting=WAITING.by_id),
-    _statement("kinds/or_available", jobs=_RETRIABLE, waiting=WAITING.by_walk),
-    _available_phases,
-    ended=True,
+RETRIABLE_OR_AVAILABLE: Final = replace(
+    _derived(WAITING, "kinds/or_available", others=_RETRIABLE), phases=_available_phases, ended=True
 )
-EDITABLE: Final = JobSource(
-    _statement("kinds/or_unsuccessful", waiting=WAITING.by_id),
-    _statement("kinds/or_unsuccessful", waiting=WAITING.by_walk),
-    _editable_phases,
-    ended=True,
-    letters=None,
+EDITABLE: Final = replace(
+    _derived(WAITING, "kinds/or_unsuccessful"), phases=_editable_phases, ended=True, letters=None
 )
-EDITABLE_OR_RUNNING: Final = _or_running(EDITABLE)
-COMPLETED: Final = JobSource(
-    _statement("kinds/completed", jobs=sql.SQL("awa.job_places")),
-    _statement("kinds/completed", jobs=sql.SQL("awa.jobs")),
-    lambda _: ("stored",),
-    has_history=True,
-)
+EDITABLE_OR_RUNNING: Final = _derived(EDITABLE, "kinds/or_running")
 EVERYTHING: Final = JobSource(
     sql.SQL("awa.job_places"),
     sql.SQL("awa.jobs"),
@@ -153,6 +137,17 @@ EVERYTHING: Final = JobSource(
     ended=True,
     letters=None,
 )
+
+
+def _with_history(*states: str) -> JobSource:
+    listed = sql.SQL(", ").join(map(sql.Literal, states))
+    return replace(
+        _derived(EVERYTHING, "kinds/in_states", states=listed), phases=lambda _: ("stored",)
+    )
+
+
+COMPLETED: Final = replace(_with_history("completed"), ended=False, letters=False)
+COMPLETED_OR_FAILED: Final = _with_history("completed", "failed")
 
 
 def _undone(name: str, source: JobSource, *, ended: bool = True) -> JobSource:

@@ -1,14 +1,7 @@
--- name: completed
--- Returns the completed jobs of {jobs}.
+-- name: in_states
+-- Returns the ended jobs of {jobs} that are in {states}, including dead letters.
 -- bound: the ring, and the ended jobs that are kept
-SELECT * FROM {jobs} k WHERE k.state = 'completed'
-
-
--- name: completed_or_failed
--- Returns the completed and the failed jobs of {jobs}, including dead letters.
--- bound: the ring, and the ended jobs that are kept
-(SELECT * FROM {jobs} k WHERE k.state IN ('completed', 'failed'))
-
+SELECT * FROM {jobs} k WHERE k.state IN ({states})
 
 -- name: ended
 -- Returns the ended jobs in {states} that are dead letters, or with {negation} those that aren't.
@@ -21,17 +14,17 @@ SELECT f.*, NULL::int AS lane_id, NULL::bigint AS lane_seq, NULL::smallint AS sl
 
 
 -- name: or_available
--- Returns the jobs of {jobs}, and the available ones of {waiting}.
--- bound: the bound of {jobs}, and the backlog
-SELECT * FROM {jobs} r
+-- Returns the jobs of {others}, and the available ones of {jobs}.
+-- bound: the bound of {others}, and the backlog
+SELECT * FROM {others} r
 UNION ALL
-SELECT * FROM {waiting} w WHERE w.state = 'available'
+SELECT * FROM {jobs} w WHERE w.state = 'available'
 
 
 -- name: or_unsuccessful
--- Returns the jobs of {waiting}, and the failed and cancelled ones, including dead letters.
--- bound: the bound of {waiting}, and the ended jobs that are kept
-SELECT * FROM {waiting} w
+-- Returns the jobs of {jobs}, and the failed and cancelled ones, including dead letters.
+-- bound: the bound of {jobs}, and the ended jobs that are kept
+SELECT * FROM {jobs} w
 UNION ALL
 SELECT f.*, NULL, NULL, NULL FROM awa.finished_places f WHERE f.state IN ('failed', 'cancelled')
 
@@ -44,7 +37,7 @@ UNION ALL
 SELECT d.*, NULL, NULL, NULL FROM awa.deferred_places d WHERE d.state = 'retryable'
 
 
--- name: unended_or_running
+-- name: or_running
 -- Returns the jobs of {jobs}, and the running ones.
 -- bound: the bound of {jobs}, and the running jobs
 SELECT * FROM {jobs} w
@@ -52,23 +45,14 @@ UNION ALL
 SELECT r.*, NULL::int, NULL::bigint, NULL::smallint FROM awa.running_jobs r
 
 
--- name: unended_by_id
--- Returns the jobs of awa.waiting_places, and those that wait for a callback.
--- index: the indexes of awa.waiting_places
-SELECT * FROM awa.waiting_places
-UNION ALL
-SELECT d.*, NULL::int, NULL::bigint, NULL::smallint
-  FROM awa.deferred_places d WHERE d.state = 'waiting_external'
-
-
--- name: unended_by_walk
--- Returns the jobs of awa.waiting_backlog, and those that wait for a callback.
+-- name: unended
+-- Returns the jobs of {jobs}, and those that wait for a callback.
+-- index: the indexes of {jobs}
 -- bound: the backlog
-SELECT * FROM awa.waiting_backlog
+SELECT * FROM {jobs} w
 UNION ALL
 SELECT d.*, NULL::int, NULL::bigint, NULL::smallint
   FROM awa.deferred_places d WHERE d.state = 'waiting_external'
-
 
 -- name: undone
 -- Returns the jobs that an operation changed and no undo has restored, with their current values.

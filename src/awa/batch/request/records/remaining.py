@@ -214,7 +214,7 @@ def _in_any_attempt(parsed: ParsedOperation) -> Candidates:
     jobs = candidates(replace(parsed, filter=stateless))
     if JobState.RUNNING in parsed.spec.states:
         return jobs
-    with_running = run.statement("kinds/unended_or_running").format(jobs=jobs.jobs)
+    with_running = run.statement("kinds/or_running").format(jobs=jobs.jobs)
     return replace(jobs, jobs=sql.SQL("({})").format(with_running))
 
 
