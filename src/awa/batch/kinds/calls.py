@@ -119,13 +119,9 @@ class Comparison:
         )
         return self._limited(list(dict(misplaced).values()))
 
-    def of_kind(self, kind: str) -> list[str]:
-        """Return the warnings about giving the jobs another kind."""
+    def misfits(self, kind: str | None = None) -> list[str]:
+        """Return the warnings about a new kind, or else about the arguments of an undo."""
         return self._limited(list(self._misfits(kind, [], [])))
-
-    def of_undo(self) -> list[str]:
-        """Return the warnings about restoring the arguments that the jobs had before an edit."""
-        return self._limited(list(self._misfits(None, [], [])))
 
     def _beside_django_arguments(
         self, written: list[Path], sources: list[Path], *, is_counted: bool = True

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from typing import Annotated, Any, Final
 
+from psycopg import sql
 from pydantic import Field
 
 from awa.batch.kinds.base import EditingKind, Read, number_of_jobs, register
@@ -62,8 +63,8 @@ class SetKind(EditingKind):
             return []
         warnings = list(self._findings(counts))
         if (await read("kinds/takes_other_arguments", old_kinds=counts["kinds"]))[0]["differs"]:
-            (row,) = await read("kinds/renamed_calls", **SAMPLE)
-            warnings += Comparison(row).of_kind(self.kind)
+            (row,) = await read("kinds/changed_calls", {"restored": sql.NULL}, **SAMPLE)
+            warnings += Comparison(row).misfits(self.kind)
         return warnings
 
     def _findings(self, counts: dict[str, Any]) -> Iterator[str]:

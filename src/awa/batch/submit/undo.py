@@ -402,9 +402,10 @@ async def _later_cancellations(
 async def _of_same_effect(conn: Connection, undo: Undo, jobs: Candidates, max_ms: int) -> list[str]:
     """Return the warnings of the kinds that would make the same changes as an undo."""
     if get(undo.op_kind).changes_args:
+        holes = {"restored": sql.SQL("(j.before ->> 'args')")}
         async with jobs.reading(conn, max_ms):
-            (sample,) = await jobs.read(conn, "kinds/restored_calls", **SAMPLE)
-        return Comparison(sample).of_undo()
+            (sample,) = await jobs.read(conn, "kinds/changed_calls", holes, to_kind=None, **SAMPLE)
+        return Comparison(sample).misfits()
     may_cancel = get(undo.op_kind).descendants and await run.value(conn, "request/any_workflows")
     if not (may_cancel or undo.op_kind == SetKind.name):
         return []
