@@ -12,7 +12,7 @@ from awa.batch.request.time_limits import PREVIEW_MAX_MS
 from awa.batch.rows import Operation
 from awa.batch.submit.control import Author, checked_author, release_parked
 from awa.batch.submit.submission import apply_policy
-from awa.batch.submit.undo import UndoTarget, undos_of
+from awa.batch.submit.undo import UndoTarget
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import Conflict, Forbidden
@@ -92,6 +92,5 @@ async def _jobs(conn: Connection, operation: BatchOperation) -> tuple[PlanSubjec
     if operation.undo_of is None:
         parsed = ParsedOperation.of(operation)
         return parsed.subject, candidates(parsed)
-    undos = await undos_of(conn, operation.undo_of)
-    target = UndoTarget(await read.get(conn, operation.undo_of), undos)
+    target = UndoTarget(await read.get(conn, operation.undo_of))
     return target.subject, await target.candidates(conn)

@@ -146,10 +146,9 @@ _NOT_WAITING: Final = "not_waiting"
 
 @dataclass(frozen=True, slots=True)
 class UndoTarget:
-    """The operation to undo, its earlier undos, and which of its jobs to restore."""
+    """The operation to undo, with its earlier undos, and which of its jobs to restore."""
 
     operation: Operation
-    undos: list[UndoSummary]
     filter: JobFilter = field(default_factory=JobFilter)
     also_ran: bool = False
 
@@ -162,7 +161,6 @@ class UndoTarget:
         """Return the matching jobs that are still as the operation left them."""
         is_large = self.operation["processed"] > BY_ID_MAX_JOBS
         kind = get(self.subject.spec["op_kind"])
-        undos = [undo["id"] for undo in self.undos]
         jobs = Candidates(
             jobs=kind.undo_source.by_walk if is_large else kind.undo_source.by_id,
             where=sql.SQL("j.why IS NULL"),
@@ -172,7 +170,7 @@ class UndoTarget:
             unchanged=sql.SQL("false"),
             params={
                 "undo_of": self.operation["id"],
-                "undos": undos,
+                "undos": [undo["id"] for undo in self.operation["undos"]],
                 "also_ran": self.also_ran,
                 "among": None,
             },
@@ -278,13 +276,13 @@ async def undo_submission(
     conn: Connection, operation_id: UUID | str, options: Options, **selection: Any
 ) -> Submission:
     """Check the request for an undo, and lock the operation until the transaction ends."""
-    operation = await hold(conn, operation_id)
+    locked = await hold(conn, operation_id)
     key = options.get("idempotency_key")
     # A repeated request returns the existing undo instead of conflicting with it.
     repeated = key is not None and await read.submitted_with(conn, key)
-    target = await _target(conn, operation, check=not repeated, **selection)
+    target = await _target(conn, locked["id"], check=not repeated, **selection)
     request = ParsedOperation(Undo.parse(target.subject.spec), target.filter, options=options)
-    return Submission(request, await target.candidates(conn), {"undo_of": operation["id"]})
+    return Submission(request, await target.candidates(conn), {"undo_of": locked["id"]})
 
 
 async def preview_undo(
@@ -319,7 +317,7 @@ async def preview_restored(
         parts.refuse_old_ids(databases, search)
         chain = await chains.of(target, await parts.get(databases, operation_id))
         gathered = await gather(
-            databases, lambda name, conn: _preview_part(name, conn, operation_id, search, **limits)
+            databases, lambda _, conn: _preview_part(conn, operation_id, search, **limits)
         )
     visible_search = search if masked_filter is None else None
     preview = await whole_preview(
@@ -340,7 +338,6 @@ async def preview_restored(
 
 
 async def _preview_part(
-    database: str,
     conn: Connection,
     operation_id: UUID,
     filter: JobFilter,
@@ -349,10 +346,7 @@ async def _preview_part(
     plan_limits: PlanLimits | None = None,
     max_ms: int = PREVIEW_MAX_MS,
 ) -> Part:
-    operation = cast("Operation | None", await run.row(conn, "records/get", {"id": operation_id}))
-    if operation is None:
-        raise no_such_operation(operation_id)
-    target = await _target(conn, operation, filter=filter, also_ran=also_ran)
+    target = await _target(conn, operation_id, filter=filter, also_ran=also_ran)
     spec = Undo.parse(target.subject.spec)
     jobs = await target.candidates(conn, max_ms)
     counted = await count(
@@ -365,11 +359,11 @@ async def _preview_part(
         max_ms=max_ms,
     )
     advice = await advise(conn, counted, max_ms=max_ms)
-    read = partial(run.rows, conn, "advice/undone_relatives", {"id": operation["id"]})
+    read = partial(run.rows, conn, "advice/undone_relatives", {"id": operation_id})
     family_warnings = await relatives.warnings(conn, get(spec.op_kind).undo_relatives, read)
     warnings = []
     if counted.summary["total_matched"] and get(spec.op_kind).undo_moves_jobs:
-        ordered = partial(run.rows, conn, "submit/ordered_job", {"id": operation["id"]})
+        ordered = partial(run.rows, conn, "submit/ordered_job", {"id": operation_id})
         if await rows_if_quick(conn, ordered) != []:
             warnings = ["Newer jobs with the same ordering key may run before the restored ones."]
     findings = [
@@ -379,7 +373,7 @@ async def _preview_part(
         *await _of_same_effect(conn, spec, jobs, max_ms),
     ]
     advice = replace(advice, findings=findings, of_kind=coded(Code.EFFECT_OF_KIND, warnings))
-    return Part(counted.having(undo_of=operation["id"]), advice)
+    return Part(counted.having(undo_of=operation_id), advice)
 
 
 async def _later_cancellations(
@@ -421,11 +415,12 @@ async def _of_same_effect(conn: Connection, undo: Undo, jobs: Candidates, max_ms
 
 
 async def _target(
-    conn: Connection, operation: Operation, filter: JobFilter, *, also_ran: bool, check: bool = True
+    conn: Connection, operation_id: UUID, filter: JobFilter, *, also_ran: bool, check: bool = True
 ) -> UndoTarget:
-    """Read the undos in a statement of its own, so that it sees what was committed before the
-    lock.
-    """
+    """Read the operation in a new statement, so that it has the undos committed before the lock."""
+    operation = cast("Operation | None", await run.row(conn, "records/get", {"id": operation_id}))
+    if operation is None:
+        raise no_such_operation(operation_id)
     if not isinstance(also_ran, bool):
         raise invalid_field("also_ran", f"expected true or false, got {also_ran!r}")
     if also_ran and undo_spec(operation)["op_kind"] != "move_queue":
@@ -433,16 +428,11 @@ async def _target(
             f"operation {operation['id']} isn't a move, so jobs that have run can't be restored",
             hint="undo it without also_ran (--also-ran)",
         )
-    undos = await undos_of(conn, operation["id"])
     if check:
+        undos = operation["undos"]
         ended = [undo for undo in undos if undo["state"] not in ACTIVE_OPERATION_STATES]
         check_undoable(operation, ended if also_ran else undos)
-    return UndoTarget(operation, undos, filter, also_ran)
-
-
-async def undos_of(conn: Connection, operation_id: UUID) -> list[UndoSummary]:
-    """Return the undos of an operation, oldest first."""
-    return cast("list[UndoSummary]", await run.rows(conn, "submit/undos", {"id": operation_id}))
+    return UndoTarget(operation, filter, also_ran)
 
 
 async def _ineligible(conn: Connection, counted: Groups) -> Counts:

@@ -62,18 +62,6 @@ SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS a
  ORDER BY k.id
 
 
--- name: undos
--- Returns the undos of an operation, oldest first.
--- index: batch_operations (undo_of)
--- bound: the undos of one operation
--- params: id
-SELECT u.id, u.state, u.total_matched, u.processed, u.reselected, u.submitted_by, u.submitted_at,
-       u.finalized_at
-  FROM awa.batch_operations u
- WHERE u.undo_of = %(id)s
- ORDER BY u.submitted_at, u.id
-
-
 -- name: active_rule
 -- Returns an active rule whose id begins with these hexadecimal digits.
 -- bound: the active rules
