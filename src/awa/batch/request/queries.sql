@@ -72,13 +72,6 @@ SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS a
 SELECT set_config('enable_nestloop', 'off', true)
 
 
--- name: operations
--- Returns operations without locking them.
--- index: batch_operations primary key
--- params: ids
-SELECT o.* FROM awa.batch_operations o WHERE o.id = ANY (%(ids)s::uuid[])
-
-
 -- name: any_workflows
 -- Returns whether any workflow has a journal.
 -- index: workflow_steps primary key

@@ -40,5 +40,5 @@ async def footprint_of_undo(conn: Connection, undo_of: UUID, depth: int = 0) -> 
 
 async def read_operations(conn: Connection, ids: list[UUID]) -> list[BatchOperation]:
     """Return operations without locking them."""
-    rows = await run.rows(conn, "request/operations", {"ids": ids})
+    rows = await run.rows(conn, "records/parts", {"ids": ids})
     return [operation_from_row(row) for row in rows]

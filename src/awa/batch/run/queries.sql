@@ -7,7 +7,6 @@ UPDATE awa.batch_operations
        runner_instance = %(runner)s,
        updated_at = clock_timestamp()
  WHERE id = %(id)s
-RETURNING id
 
 
 -- name: begin_scan

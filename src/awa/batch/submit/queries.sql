@@ -8,13 +8,6 @@ SELECT id, op_kind = %(op_kind)s AND filter = awa.short_filter(%(filter)s::jsonb
  WHERE idempotency_key = %(idempotency_key)s
 
 
--- name: used_keys
--- Returns the operations that have one of these idempotency keys.
--- index: batch_operations (idempotency_key)
--- params: keys
-SELECT id, idempotency_key FROM awa.batch_operations WHERE idempotency_key = ANY (%(keys)s::text[])
-
-
 -- name: submit
 -- Stores an operation and its first event.
 -- index: batch_operations (idempotency_key)

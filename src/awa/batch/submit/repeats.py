@@ -46,7 +46,7 @@ async def key_for(
     request = _digest_of_request(preview, options)
     keys = [KEY_PREFIX + digest({request: number}) for number in range(PREVIEW_MAX_OPERATIONS)]
     gathered = await gather(
-        databases, lambda _, conn: run.rows(conn, "submit/used_keys", {"keys": keys})
+        databases, lambda _, conn: run.rows(conn, "records/with_keys", {"keys": keys})
     )
     used = [row for rows in gathered.check().results.values() for row in rows]
     if not used:

@@ -184,15 +184,15 @@ class UndoTarget:
             return jobs
         predicate = compile_filter(self.filter, whole_rows=True, reads_all=is_large)
         among = run.statement("submit/among_many" if is_large else "submit/among_few")
+        is_changed = among.format(items=run.statement("kinds/undone_items"))
         stored = Candidates(
             EVERYTHING.by_walk if is_large else EVERYTHING.by_id,
-            predicate.sql,
+            sql.SQL(" AND ").join([is_changed, predicate.sql]),
             jobs.unchanged,
             {**jobs.params, **predicate.params},
         )
-        fragments = {"is_changed": among.format(items=run.statement("kinds/undone_items"))}
         async with stored.reading(conn, max_ms):
-            (matches,) = await stored.read(conn, "submit/matching", fragments)
+            (matches,) = await stored.read(conn, "request/job_ids")
         return jobs.only(matches["ids"])
 
 

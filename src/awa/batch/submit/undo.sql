@@ -72,16 +72,6 @@ SELECT r.id, a.changes_jobs
  LIMIT 1
 
 
--- name: matching
--- Returns the ids of the matching jobs that an operation changed and no undo has restored.
--- index: the indexes of {items} and {jobs}
--- bound: the changed jobs, and all stored jobs if there are many
--- params: the parameters of {items} and of the filter
-SELECT coalesce(range_agg(int8range(j.id, j.id + 1)), int8multirange())::text AS ids
-  FROM {jobs} j
- WHERE {is_changed} AND {filter}
-
-
 -- name: among_few
 -- Selects the jobs `j` of {items} by looking up each.
 j.id = ANY (ARRAY(SELECT i.job_id FROM ({items}) i))

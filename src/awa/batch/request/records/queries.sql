@@ -67,12 +67,11 @@ SELECT o.*, o.total_matched - o.processed - o.skipped - o.errored AS pending
  LIMIT %(limit)s
 
 
--- name: submitted_with
--- Returns the operation with this idempotency key.
+-- name: with_keys
+-- Returns the operations that have one of these idempotency keys.
 -- index: batch_operations (idempotency_key)
--- params: idempotency_key
-SELECT id FROM awa.batch_operations WHERE idempotency_key = %(idempotency_key)s
-
+-- params: keys
+SELECT id, idempotency_key FROM awa.batch_operations WHERE idempotency_key = ANY (%(keys)s::text[])
 
 -- name: transition
 -- Changes the state of an operation, and records the event.

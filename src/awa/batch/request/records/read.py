@@ -128,10 +128,8 @@ async def get(conn: Connection, operation_id: UUID | str) -> Operation:
 
 async def submitted_with(conn: Connection, idempotency_key: str) -> UUID | None:
     """Return the operation with this idempotency key, or None."""
-    operation_id: UUID | None = await run.value(
-        conn, "records/submitted_with", {"idempotency_key": idempotency_key}
-    )
-    return operation_id
+    row = await run.row(conn, "records/with_keys", {"keys": [idempotency_key]})
+    return None if row is None else row["id"]
 
 
 async def operations_page(
