@@ -23,10 +23,9 @@ from awa.batch.operation import BatchOperation, OperationState
 from awa.batch.request import approval
 from awa.batch.request.footprint import Footprint
 from awa.batch.request.stored_footprints import footprint_of, read_operations
+from awa.batch.request.time_limits import rows_if_quick
 from awa.core.db import run
-from awa.core.db.errors import Failure, classify
-from awa.core.db.run import Connection
-from awa.core.errors import AwaError
+from awa.core.db.run import Connection, Row
 from awa.core.logs import Log
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
@@ -268,16 +267,13 @@ async def _may_change_any(conn: Connection, other: Neighbour, around: JobFilter)
     predicate = compile_filter(around)
     statement = run.statement("run/has_listed_match").format(filter=predicate.sql)
     params = predicate.params | {"other": UUID(other["id"])}
-    try:
-        async with conn.transaction(force_rollback=True):  # restores the settings
-            await run.row(conn, "run/by_any_plan")
-            await run.row(conn, "batch/bounds", {"statement_ms": SEARCH_MAX_MS})
-            (row,) = await run.rows_of(conn, statement, params)
-    except AwaError as error:
-        if classify(error) is Failure.TRY_AGAIN:
-            return True
-        raise
-    return bool(row["selects"])
+
+    async def search() -> list[Row]:
+        await run.row(conn, "run/by_any_plan")
+        return await run.rows_of(conn, statement, params)
+
+    rows = await rows_if_quick(conn, search, SEARCH_MAX_MS)
+    return rows is None or bool(rows[0]["selects"])
 
 
 def _warning(operation: BatchOperation, own: Footprint, earlier: Footprint) -> str | None:
