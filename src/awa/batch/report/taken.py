@@ -8,7 +8,6 @@ report, because that operation may go on.
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
-from datetime import datetime
 from typing import Any, Final
 from uuid import UUID
 
@@ -130,44 +129,27 @@ async def _takers(
     return list(takers.values()) if has_overlap else []
 
 
-async def _read_taken(
-    conn: Connection,
-    parsed: ParsedOperation,
-    takers: list[_Taker],
-    *,
-    settled_by: Sequence[UUID] = (),
-    selected_at: datetime | None = None,
-) -> list[Row]:
+async def _count(
+    conn: Connection, first: Row, parsed: ParsedOperation, takers: list[_Taker]
+) -> list[_Taken]:
+    repeats = await run.rows(conn, "records/repeats", {"id": first["id"]})
     spec = parsed.spec
     predicate = compile_filter(parsed.filter, reads_few=True, has_keys=True)
     eligible = matching(spec, JobFilter())
     params = {**eligible.params, **predicate.params}
     jobs = Candidates(spec.jobs.by_id, predicate.sql, eligible.unchanged, params)
     async with jobs.reading(conn, COUNT_MAX_MS, "they weren't counted"):
-        return await jobs.read(
+        rows = await jobs.read(
             conn,
             "report/taken",
             takers=[taker.id for taker in takers],
-            settled_by=list(settled_by),
+            settled_by=[first["id"], *(repeat["id"] for repeat in repeats)],
             selected_states=sorted(spec.states),
             waiting_states=sorted(WAITING_STATES),
-            selected_at=selected_at,
+            selected_at=first["previewed_at"] or first["started_at"],
             ids_max=NAMED_MAX_JOBS,
             reads_keys=any(filter_values(parsed.filter, name) for name in fields_with(Trait.KEY)),
         )
-
-
-async def _count(
-    conn: Connection, first: Row, parsed: ParsedOperation, takers: list[_Taker]
-) -> list[_Taken]:
-    repeats = await run.rows(conn, "records/repeats", {"id": first["id"]})
-    rows = await _read_taken(
-        conn,
-        parsed,
-        takers,
-        settled_by=[first["id"], *(repeat["id"] for repeat in repeats)],
-        selected_at=first["previewed_at"] or first["started_at"],
-    )
     by_taker = {row["taker"]: row for row in rows}
     changes = [taker.footprint for taker in takers]
     found = []
@@ -178,9 +160,7 @@ async def _count(
             continue
         search = _search(first, parsed, taker, takers)
         is_covered = suggestions.is_covered(parsed.filter, taker.footprint, changes)
-        if search and not (
-            is_covered or await _is_exact(conn, parsed, taker, search, [row["ids"]])
-        ):
+        if search and not (is_covered or await _is_exact(conn, parsed, taker, search, row["ids"])):
             search = None
         queues = Counter[str](row["queues"])
         by_id = suggestions.after(parsed.filter, changes, ids=row["first_ids"], ids_in=None)
@@ -206,11 +186,7 @@ def _search(
 
 
 async def _is_exact(
-    conn: Connection,
-    parsed: ParsedOperation,
-    taker: _Taker,
-    search: JobFilter,
-    ids: list[str],
+    conn: Connection, parsed: ParsedOperation, taker: _Taker, search: JobFilter, ids: str
 ) -> bool:
     """Return whether a search selects no other jobs than these, even when the taker goes on."""
     jobs = matching(parsed.spec, suggestions.after(search, (), operation_id=None))

@@ -88,12 +88,11 @@ SELECT t.taker, count(*) FILTER (WHERE t.processed_at > %(selected_at)s::timesta
 -- yet to change.
 -- index: the indexes of {jobs}; batch_operation_blocks primary key
 -- bound: a search with the filter; the caller sets a statement timeout
--- params: meant (multiranges of ids), taker (first operation), is_active, and the parameters of
+-- params: meant (a multirange of ids), taker (first operation), is_active, and the parameters of
 --         the filter and of the kind
 SELECT NOT EXISTS (SELECT FROM {jobs} j
                     WHERE {filter} AND ({unchanged}) IS NOT TRUE
-                      AND NOT j.id <@ (SELECT range_agg(ids::int8multirange)
-                                         FROM unnest(%(meant)s::text[]) ids)
+                      AND NOT j.id <@ (SELECT %(meant)s::int8multirange)
                       AND EXISTS (
                           SELECT
                             FROM unnest((SELECT awa.operation_chain(%(taker)s::text))) part(id),
