@@ -329,7 +329,6 @@ class Kind(BaseModel):
             searched_state := job_filter.implied_state
         ) is not None and searched_state not in states:
             allowed = ", ".join(state for state in JobState if state in states)
-            hint = f'to include them, add "{searched_state}": true to the spec'
             instead = other_states.hint(cls.name, job_filter, searched_state)
             if field := cls.on_request.get(searched_state):
                 instead = (
@@ -338,7 +337,7 @@ class Kind(BaseModel):
             raise invalid_field(
                 "state",
                 f"{cls.name} can't change {searched_state} jobs, only those that are {allowed}",
-                hint=hint if searched_state in cls.eligible else instead,
+                hint=instead,
             )
         for field in ("finalized_at_gte", "finalized_at_lt"):
             if getattr(job_filter, field) is not None and not cls.eligible & TERMINAL_STATES:

@@ -48,7 +48,7 @@ WITH edit AS MATERIALIZED (
                   ORDER BY 1) AS ids
       FROM (SELECT ARRAY(SELECT p.id FROM page p WHERE p.matches) AS ids) k
 )
-SELECT e.id::text AS edit, (SELECT count(*) FROM page) AS walked,
+SELECT e.id::text AS edit,
        (SELECT max(p.id) FROM page p HAVING count(*) = %(rows)s) AS after,
        awa.erase_records(%(id)s, f.ids, e.id) IS NULL AS erased
   FROM edit e, to_erase f

@@ -220,9 +220,6 @@ def _retries_only_letters(check: Check) -> bool:
 
 def _field_problem(spec: Kind, job_filter: JobFilter, error: ValidationError) -> dict[str, str]:
     """Return the problem for the field that the operator has to change."""
-    if job_filter.state in spec.eligible - spec.states:
-        problem = f"The search selects only {job_filter.state} jobs. Include them to continue."
-        return {f"{spec.name}.{job_filter.state}": problem}
     for state, name in spec.on_request.items():
         if job_filter.state is state and state not in spec.states:
             return {f"{spec.name}.{name}": f"This is required for {job_filter.state} workflows."}

@@ -18,7 +18,6 @@ UPDATE awa.batch_operations o
        total_matched = 0,
        cursor = %(cursor)s || jsonb_build_object('seen', pg_current_snapshot()::text)
  WHERE o.id = %(id)s
-RETURNING o.*
 
 
 -- name: by_index
@@ -124,7 +123,6 @@ UPDATE awa.batch_operations
        runner_instance = %(runner)s,
        updated_at = clock_timestamp()
  WHERE id = %(id)s AND state IN ('pending', 'scanning', 'running', 'cancelling')
-RETURNING id
 
 
 -- name: switch_shared

@@ -309,11 +309,8 @@ class Runner:
         pause_s = Backoff(BUSY_WAIT_S, BUSY_WAIT_MAX_S).after(self._busy[operation_id])
         async with conn.transaction():
             await self._guard.enter(conn)
-            await run.row(
-                conn,
-                "run/pause",
-                {"id": operation_id, "runner": context.guard.holder, "pause_s": pause_s},
-            )
+            params = {"id": operation_id, "runner": context.guard.holder, "pause_s": pause_s}
+            await run.count(conn, "run/pause", params)
 
     async def _idle_s(self) -> float:
         """Bring the metrics up to date, and return the time until the next operation is due."""

@@ -183,7 +183,7 @@ async def begin(conn: Connection, operation: BatchOperation, context: StepContex
     if await scan_confirmed.is_faster(conn, operation, parsed):
         cursor[scan_confirmed.POSITION] = 0
     params = {"id": operation.id, "cursor": Jsonb(cursor), "now": context.now}
-    await run.row(conn, "run/begin_scan", params)
+    await run.count(conn, "run/begin_scan", params)
 
 
 async def _needs_approval_now(
@@ -345,17 +345,16 @@ async def _without_conflicts(conn: Connection, operation: BatchOperation) -> Bat
 
 async def _end_if_due(
     conn: Connection, operation: BatchOperation, context: StepContext, pages: AdaptiveBatchSize
-) -> bool:
-    """Fail or complete the operation if it can't continue. Returns whether it has ended."""
+) -> None:
+    """Fail or complete the operation if it can't continue."""
     if _too_many_errors(operation) and _too_many_errors(await _without_conflicts(conn, operation)):
         accounted = operation.processed + operation.skipped + operation.errored
         why = f"too many errors: {operation.errored} of {accounted} items errored"
         await context.fail(conn, operation, f"{why}; the last: {operation.last_error}")
-        return True
+        return
     if operation.pending or not await erase_last_phase.is_done(conn, operation, pages):
-        return False
+        return
     if problem := await missing_step.failure(conn, operation):
         await context.fail(conn, operation, problem)
     else:
         await context.set_state(conn, operation, OperationState.COMPLETED)
-    return True

@@ -137,7 +137,7 @@ async def change(
     }
     async with conn.transaction():
         check_changeable((await read.locked(conn, operation_id)).state)
-        await run.row(conn, "submit/adjust", params)
+        await run.count(conn, "submit/adjust", params)
     return await read.get(conn, operation_id)
 
 

@@ -38,7 +38,6 @@ UPDATE awa.batch_operations o
        updated_at = b.at
   FROM b, changes c
  WHERE o.id = b.id AND c.made <> '{}'
-RETURNING o.id
 
 
 -- name: hold_all

@@ -55,7 +55,7 @@ async def compare(
             return rivals, [*texts, MORE]
         if own.can_share_jobs(other.footprint):
             overlap = Overlap(change.spec, own, priority, other)
-            takes, remarks = await _examine(conn, overlap, change.filter, selected, left_out)
+            takes, remarks = await _examine(overlap, change.filter, selected, left_out)
             if takes:
                 texts.append(overlap.about_taken_jobs())
             if takes and overlap.rival:
@@ -72,11 +72,7 @@ async def _own_footprint(conn: Connection, change: Change) -> Footprint:
 
 
 async def _examine(
-    conn: Connection,
-    overlap: Overlap,
-    search: JobFilter | None,
-    selected: SharedJobs,
-    left_out: SharedJobs | None,
+    overlap: Overlap, search: JobFilter | None, selected: SharedJobs, left_out: SharedJobs | None
 ) -> tuple[bool, list[str]]:
     """Return whether an operation takes jobs out of the search, and the other warnings about it.
 

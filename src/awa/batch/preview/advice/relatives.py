@@ -13,7 +13,6 @@ from awa.core.units.formatting import quantity
 from awa.core.warning_codes import Code, Coded
 
 _NOUNS: Final = {
-    "workflows": "workflow",
     "on_cancel": "job",
     "expired": "descendant",
     "letters": "descendant",

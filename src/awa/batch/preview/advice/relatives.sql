@@ -1,5 +1,5 @@
 -- name: relatives
--- Counts the workflows with a journal among the matching jobs, and their relatives.
+-- Counts the relatives of the workflows with a journal among the matching jobs.
 -- index: the indexes of {jobs}; the indexes of awa.open_steps; finished_jobs_failed_children
 -- bound: as request/preview_counts; the caller sets a short statement timeout
 -- params: the parameters of the filter
@@ -25,8 +25,7 @@ WITH RECURSIVE started AS MATERIALIZED (
             WHERE x.parent_step = s.step_id AND x.state <> 'completed'
               AND x.metadata ?| '{{_awa_workflow,_awa_expires}}' OFFSET 0) f
 )
-SELECT (SELECT cardinality(w.ids) FROM started w) AS workflows,
-       (SELECT awa.count_cancel_jobs(w.ids) FROM started w) AS on_cancel,
+SELECT (SELECT awa.count_cancel_jobs(w.ids) FROM started w) AS on_cancel,
        (SELECT count(*) FROM revived r WHERE r.has_expired) AS expired,
        (SELECT coalesce(sum(upper(ids) - lower(ids)), 0)::bigint
           FROM unnest(awa.overtaken_jobs(ARRAY(
