@@ -66,8 +66,3 @@ SELECT o.approval ->> 'state' = 'requested' OR awa.approval_reason(
            o.op_kind, o.spec, o.undo_of,
            least(%(jobs)s::bigint, o.max_jobs) + %(descendants)s::bigint) IS NOT NULL AS needed
   FROM awa.batch_operations o WHERE o.id = %(id)s
-
-
--- name: policy_for_cancel
--- Returns why the policy requires an approval of every cancellation, or null.
-SELECT awa.approval_reason('cancel', NULL, NULL, NULL)

@@ -192,11 +192,15 @@ def in_source(
     )
 
 
+def named_states(job_filter: JobFilter) -> set[JobState]:
+    """Return the states that a filter allows."""
+    states = set(job_filter.states or JobState)
+    return states & {job_filter.state} if job_filter.state else states
+
+
 def _since(spec: Kind, job_filter: JobFilter) -> sql.Composable | None:
     """Return when a job entered the selected states, unless it passes through them as it waits."""
-    states = set(spec.states)
-    states &= {job_filter.state} if job_filter.state else states
-    states &= set(job_filter.states or states)
+    states = spec.states & named_states(job_filter)
     if len(states) > 1 and states & {JobState.AVAILABLE, JobState.RUNNING}:
         return None
     keeps_failing = JobState.RETRYABLE in states

@@ -30,7 +30,8 @@ async def reason(
     cancels_children = descendants > 0 and kind.descendants == "cancelled"
     if not (cancels_children or any(applied.case.stops for applied in change.cases)):
         return None
-    if (named := await run.value(conn, "request/policy_for_cancel")) is None:
+    any_cancel = {"op_kind": "cancel", "spec": None, "undo_of": None, "jobs": None}
+    if (named := await run.value(conn, "awa.approval_reason", any_cancel)) is None:
         return None
     explanation = (
         "it cancels children of workflows" if cancels_children else await _how(conn, change, jobs)

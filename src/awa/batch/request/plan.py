@@ -36,6 +36,7 @@ from awa.core.query.paths import PATH_FIELDS
 from awa.core.query.redaction.marks import refuse_marks
 from awa.core.query.sql import Predicate, compile_selection
 from awa.core.states import WAITING_STATES, JobState
+from awa.core.units.formatting import with_zone
 from awa.toolkit.fleet import Target
 
 PREFIX: Final = "awa1"
@@ -258,8 +259,9 @@ class Plan:
     def check_fresh(self, now: datetime) -> None:
         """Raise PlanExpired if the plan has expired."""
         if now >= self.expires_at:
+            expired_at = with_zone(self.expires_at.astimezone(UTC))
             raise PlanExpired(
-                f"the plan token expired at {_instant(self.expires_at)}; nothing was submitted",
+                f"the plan token expired at {expired_at}; nothing was submitted",
                 hint="preview again, check the numbers, and submit with the new token",
                 details={
                     "made_at": self.made_at.isoformat(),
@@ -359,10 +361,6 @@ def _encoded(raw: bytes) -> str:
     return base64.urlsafe_b64encode(raw).decode().rstrip("=")
 
 
-def _instant(moment: datetime) -> str:
-    return f"{moment.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
-
-
 def _invalid_token(why: str) -> ValidationError:
     return invalid_field(
         "plan_token",
@@ -394,7 +392,7 @@ def fleet_token(tokens: dict[str, str]) -> str:
 
 
 def _fleet_text(packed: bytes) -> str:
-    return FLEET_PREFIX + base64.urlsafe_b64encode(packed).decode().rstrip("=")
+    return FLEET_PREFIX + _encoded(packed)
 
 
 def tokens_in(token: str, databases: Databases) -> dict[str, str]:

@@ -14,10 +14,9 @@ from awa.batch.kinds import KINDS, Kind
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.operation import FINAL_OPERATION_STATES, BatchOperation, OperationState
 from awa.batch.request import approval
-from awa.batch.request.candidates import matching
+from awa.batch.request.candidates import matching, named_states
 from awa.batch.request.plan import ParsedOperation
 from awa.batch.request.records.parts import parts_of
-from awa.batch.request.records.remaining import named_states
 from awa.batch.rows import Operation
 from awa.core.db import run
 from awa.core.db.errors import is_lost_connection

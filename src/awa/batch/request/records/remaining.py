@@ -22,7 +22,7 @@ from awa.batch.kinds.base import Verb
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.operation import BatchOperation, operation_from_row
 from awa.batch.request import unchecked
-from awa.batch.request.candidates import Candidates, candidates, unless_skipped
+from awa.batch.request.candidates import Candidates, candidates, named_states, unless_skipped
 from awa.batch.request.consequences.change import Change
 from awa.batch.request.plan import ParsedOperation
 from awa.batch.rows import Operation
@@ -200,12 +200,6 @@ def _meant(parsed: ParsedOperation, jobs: Candidates) -> Candidates:
             since=None if JobState.AVAILABLE in named else jobs.since,
         )
     return replace(jobs, where=unless_skipped(Change(spec, job_filter), jobs.where))
-
-
-def named_states(job_filter: JobFilter) -> set[JobState]:
-    """Return the states that a filter allows."""
-    states = set(job_filter.states or JobState)
-    return states & {job_filter.state} if job_filter.state else states
 
 
 def _in_any_attempt(parsed: ParsedOperation) -> Candidates:
