@@ -38,7 +38,6 @@ class Candidates:
     unchanged: sql.Composable
     """True for jobs that have the target values already."""
     params: Mapping[str, Any]
-    counts: str = "request/preview_counts"
     sample: str = "request/sample"
     renames: object = None
     """The arguments that an edit renames. A hidden value must be masked under both names."""
@@ -102,6 +101,14 @@ class Candidates:
             **(holes or {}),
         )
         return await run.rows_of(conn, statement, {**self.params, **params})
+
+    async def count(
+        self, conn: Connection, name: str = "request/preview_counts", **holes: sql.Composable
+    ) -> list[Row]:
+        """Run a statement that also counts the rejected jobs, by their reason {why_not}."""
+        jobs = self if self.why_not is None else replace(self, where=sql.SQL("true"))
+        holes["why_not"] = self.why_not or sql.SQL("NULL::text")
+        return await jobs.read(conn, name, holes)
 
     @asynccontextmanager
     async def reading(

@@ -5,24 +5,27 @@ SELECT awa.plan_key() AS secret, clock_timestamp() AS now
 
 -- name: preview_counts
 -- Counts the eligible jobs, and those that need no change, in total and by queue, kind, state and
--- priority.
+-- priority. The jobs that an undo can't restore are counted by their reason, {why_not}.
 -- index: the indexes of {jobs}: awa.waiting_jobs to find jobs by their ids, awa.waiting_backlog to
---        walk
---         through all
+--        walk through all
 -- bound: the backlog
 -- params: the parameters of the filter and of the kind
+WITH g AS MATERIALIZED (
+    SELECT j.queue, j.kind, j.state, j.priority, {why_not} AS why, count(*) AS jobs,
+           count(*) FILTER (WHERE {unchanged}) AS noop
+      FROM (SELECT * FROM {jobs} j WHERE {filter} OFFSET 0) j
+     GROUP BY 1, 2, 3, 4, 5
+)
 SELECT CASE WHEN grouping(g.queue) = 0 THEN 'queue' WHEN grouping(g.kind) = 0 THEN 'kind'
             WHEN grouping(g.state) = 0 THEN 'state' WHEN grouping(g.priority) = 0 THEN 'priority'
             ELSE 'all' END AS dimension,
        coalesce(g.queue, g.kind, g.state, g.priority::text, '') AS value,
        coalesce(sum(g.jobs), 0)::bigint AS jobs, coalesce(sum(g.noop), 0)::bigint AS noop
-  FROM (SELECT j.queue, j.kind, j.state, j.priority, count(*) AS jobs,
-               count(*) FILTER (WHERE {unchanged}) AS noop
-          FROM (SELECT * FROM {jobs} j WHERE {filter} OFFSET 0) j
-         GROUP BY 1, 2, 3, 4) g
+  FROM g WHERE g.why IS NULL
  GROUP BY GROUPING SETS ((), (g.queue), (g.kind), (g.state), (g.priority))
+UNION ALL
+SELECT 'why', g.why, sum(g.jobs)::bigint, 0 FROM g WHERE g.why IS NOT NULL GROUP BY g.why
  ORDER BY dimension, jobs DESC, value
-
 
 -- name: among
 -- Returns the rows of {jobs} with the given ids.

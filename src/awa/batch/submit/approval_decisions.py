@@ -52,7 +52,7 @@ async def _refuse_outgrown(conn: Connection, operation: BatchOperation) -> None:
     _, selected = await _jobs(conn, operation)
     async with selected.reading(conn, PREVIEW_MAX_MS, "nothing was approved"):
         selected = await selected.narrowed(conn)
-        count, _ = count_of(await selected.read(conn, selected.counts))
+        count, _ = count_of(await selected.count(conn))
     jobs = min(count.jobs, operation.max_jobs or count.jobs)
     requested = operation.approval["jobs"] or 0
     limit = operation.approval["limit"]

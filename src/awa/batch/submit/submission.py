@@ -88,7 +88,7 @@ class Submission:
         )
         async with self._reading(conn):
             jobs = await jobs.narrowed(conn)
-            count, _ = count_of(stored or await jobs.read(conn, jobs.counts))
+            count, _ = count_of(stored or await jobs.count(conn))
             return count.jobs, await count_descendants(conn, self.subject, jobs.read, confirmed_by)
 
     @property
@@ -301,7 +301,7 @@ async def _confirm_jobs(
         all_jobs = replace(jobs, where=sql.SQL("true"))
         fragments["has_run"] = sql.SQL("false")
         await store(all_jobs, conn, "submit/confirm_jobs", fragments)
-    return await jobs.read(conn, jobs.counts)
+    return await jobs.count(conn)
 
 
 def _needs_failure(subject: PlanSubject) -> bool:
@@ -339,7 +339,7 @@ async def apply_policy(
 
     `stored` is the result of `_confirm_jobs`, if it was called. With `why`, it waits in any case.
     """
-    counts = stored or await jobs.read(conn, jobs.counts)
+    counts = stored or await jobs.count(conn)
     confirmed_by = operation_id if stored and subject.op_kind != UNDO else None
     descendants = await count_descendants(conn, subject, jobs.read, confirmed_by)
     why = why or await indirect_stops.reason(conn, subject, jobs, descendants)

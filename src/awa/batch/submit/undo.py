@@ -174,7 +174,6 @@ class UndoTarget:
                 "also_ran": self.also_ran,
                 "among": None,
             },
-            counts="submit/undo_counts",
             sample="submit/undo_sample_edited" if kind.changes_args else "submit/undo_sample",
             renames=self.operation["spec"].get("rename"),
             by_hash_join=is_large,

@@ -19,7 +19,7 @@ async def warnings(conn: Connection, spec: Kind, job_filter: JobFilter, max_ms: 
     others = job_filter.model_copy(update={"awaits": None, "is_workflow": True, "exclude": exclude})
     jobs = matching(spec, others)
     async with jobs.reading(conn, max_ms):
-        count = count_of(await jobs.read(conn, jobs.counts))[0].jobs
+        count = count_of(await jobs.count(conn))[0].jobs
         awaited = await other_signals(partial(jobs.read, conn), job_filter.awaits) if count else ""
     text = (
         f"The term awaits: leaves out {quantity(count, 'open workflow')} not waiting for "

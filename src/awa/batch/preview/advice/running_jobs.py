@@ -31,7 +31,7 @@ async def between_states(conn: Connection, spec: Kind, job_filter: JobFilter) ->
         "attempt_gte": job_filter.attempt_gte or 1,
     }
     jobs = matching(Cancel(running=True), job_filter.model_copy(update=wider))
-    rows = await rows_if_quick(conn, partial(jobs.read, conn, jobs.counts))
+    rows = await rows_if_quick(conn, partial(jobs.count, conn))
     count = None if rows is None else count_of(rows)[0].jobs
     # Without any state, the search would also select scheduled or ended jobs.
     states = ",".join(sorted(searched_states | (missed_states & spec.states)))

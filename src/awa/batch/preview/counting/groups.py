@@ -2,7 +2,7 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from psycopg import sql
@@ -60,17 +60,15 @@ class Groups:
 
 async def read(conn: Connection, change: Change, jobs: Candidates, *, hints: bool) -> Groups:
     """Count the jobs. With `hints`, also by the ties that they may have."""
-    if jobs.why_not is not None:
-        jobs = replace(jobs, where=sql.SQL("true"))
-    fragments = {
-        "after": values_after(change),
-        "hints": sql.SQL(change.hints if hints else "0"),
-        "skip_reason": sql.SQL(change.skip_reason),
-        "why_not": jobs.why_not or sql.SQL("NULL::text"),
-        "ended_at": jobs.ended_at,
-        "gone_ids": jobs.gone_ids,
-    }
-    rows = await jobs.read(conn, "counting/groups", fragments)
+    rows = await jobs.count(
+        conn,
+        "counting/groups",
+        after=values_after(change),
+        hints=sql.SQL(change.hints if hints else "0"),
+        skip_reason=sql.SQL(change.skip_reason),
+        ended_at=jobs.ended_at,
+        gone_ids=jobs.gone_ids,
+    )
     ineligible: Counter[str] = Counter()
     for row in rows:
         if row["why_not"]:
