@@ -14,7 +14,6 @@ from psycopg import sql
 from awa.batch.request.candidates import Candidates, Counts, values_after
 from awa.batch.request.consequences.change import Applied, Change, Group
 from awa.batch.request.plan import Count
-from awa.core.db import run
 from awa.core.db.run import Connection
 
 SAMPLE_MAX_JOBS: Final = 5_000
@@ -124,18 +123,16 @@ async def _read(
     numbers = range(len(cases))
     # A job that chunks skip takes no unique key, so cases that compare jobs must not see it.
     hides_skipped = has_skips and not any(applied.is_enforced for applied in cases)
-    statement = run.statement("consequences/cases").format(
-        jobs=jobs.jobs,
-        filter=jobs.where,
-        hint=sql.SQL(hint),
-        skip_reason=sql.SQL(change.looked_up_reason if hides_skipped else "NULL"),
-        after=values_after(change),
-        kept=sql.SQL(_kept() if jobs.before_comparison else ""),
-        details=sql.SQL(details),
-        counts=sql.SQL(", ".join(map(_total, numbers, cases, strict=True))),
-        examples=sql.SQL(", ".join(map(_example, numbers, cases, strict=True))),
-    )
-    (row,) = await run.rows_of(conn, statement, {**jobs.params, "step": step})
+    holes = {
+        "hint": sql.SQL(hint),
+        "skip_reason": sql.SQL(change.looked_up_reason if hides_skipped else "NULL"),
+        "after": values_after(change),
+        "kept": sql.SQL(_kept() if jobs.before_comparison else ""),
+        "details": sql.SQL(details),
+        "counts": sql.SQL(", ".join(map(_total, numbers, cases, strict=True))),
+        "examples": sql.SQL(", ".join(map(_example, numbers, cases, strict=True))),
+    }
+    (row,) = await jobs.read(conn, "consequences/cases", holes, step=step)
     # A share is more exact, above all if the case applies to every job.
     scale = step if hides_skipped else hinted / max(row["jobs_read"], 1)
     return [

@@ -81,4 +81,7 @@ async def note_ids(
 ) -> None:
     """Record the unmatched IDs of a page, so that the filter field `ids` needs no extra phase."""
     if job_filter.args_in is None:
-        await run.count(conn, "run/unmatched_ids", {"id": operation.id, "ids": ids})
+        statement = run.statement("run/unmatched_ids").format(
+            ids=run.statement("run/ids_without_item")
+        )
+        await run.together(conn, [(statement, {"id": operation.id, "ids": ids})])

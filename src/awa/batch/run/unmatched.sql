@@ -6,8 +6,8 @@ INSERT INTO awa.unmatched_values (operation_id, value)
 SELECT %(id)s, unnest(%(values)b::text[])
 
 
--- name: unmatched_ids
--- Records the given ids that aren't items of an operation.
+-- name: ids_without_item
+-- Returns the given ids that aren't items of an operation, in order, and whether their jobs exist.
 -- index: batch_operation_blocks primary key, the indexes of awa.job_places
 -- bound: the ids given
 -- params: id, ids
@@ -15,11 +15,14 @@ WITH others AS MATERIALIZED (
     SELECT ARRAY(SELECT unnest(%(ids)s::bigint[])
                  EXCEPT SELECT job_id FROM awa.items_of(%(id)s, %(ids)s::bigint[])) AS ids
 )
-INSERT INTO awa.unmatched_values (operation_id, value, has_job)
-SELECT %(id)s, u.id::text, u.id IN (SELECT j.id FROM awa.job_places j
-                                     WHERE j.id = ANY ((SELECT ids FROM others)::bigint[]))
-  FROM others o, unnest(o.ids) u(id)
+SELECT u.id::text AS value,
+       u.id IN (SELECT j.id FROM awa.job_places j
+                 WHERE j.id = ANY ((SELECT ids FROM others)::bigint[])) AS has_job
+  FROM others o, unnest(o.ids) u(id) ORDER BY u.id
 
+-- name: unmatched_ids
+-- Records the {ids} of run/ids_without_item.
+INSERT INTO awa.unmatched_values (operation_id, value, has_job) SELECT %(id)s, * FROM ({ids}) ids
 
 -- name: unmatched_page
 -- Removes the values of the items in a range of job ids, and marks the values of other matching

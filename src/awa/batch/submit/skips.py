@@ -14,7 +14,6 @@ from awa.batch.request import consequence_counts as cases
 from awa.batch.request.candidates import Candidates, count_of, values_after
 from awa.batch.request.consequences.change import Applied, Change
 from awa.batch.request.plan import Count, ParsedOperation
-from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import TooSlow
 from awa.core.logs import Log
@@ -60,15 +59,13 @@ async def _store_cases(
 ) -> None:
     skips = [applied for applied in change.cases if applied.is_counted_skip]
     for applied in sorted(skips, key=_rank):
-        statement = run.statement("submit/announce_skips").format(
-            jobs=jobs.jobs,
-            filter=jobs.where,
-            hint=sql.SQL(applied.hint or "true"),
-            after=values_after(change),
-            condition=sql.SQL(applied.condition),
-        )
-        params = {**jobs.params, "operation": operation_id, "skip": applied.case.skips}
-        await run.rows_of(conn, statement, params)
+        holes = {
+            "hint": sql.SQL(applied.hint or "true"),
+            "after": values_after(change),
+            "condition": sql.SQL(applied.condition),
+        }
+        params = {"operation": operation_id, "skip": applied.case.skips}
+        await jobs.read(conn, "submit/announce_skips", holes, **params)
 
 
 def _rank(applied: Applied) -> tuple[bool, bool, bool]:

@@ -154,8 +154,10 @@ async def of_operation(conn: Connection, operation_id: UUID | str) -> Unmatched:
     if listed_jobs.has_two_lists(lists):  # the scan has only compared the values
         ids = await listed_jobs.values_of(conn, listed_jobs.only_ids(lists))
         params = {"id": as_uuid(operation_id), "ids": list(map(int, ids))}
-        (of_ids,) = await run.rows(conn, "counting/ids_without_item", params)
-        report = _of_both(lists, report, _with_masked_values(of_ids | {"unchecked": []}))
+        of_ids: Row = {"path": None, **{reason: [] for reason in REASONS}}
+        for other in await run.rows(conn, "run/ids_without_item", params):
+            of_ids["not_eligible" if other["has_job"] else "no_job"].append(other["value"])
+        report = _of_both(lists, report, _with_masked_values(of_ids))
     return remarks.added(report, [ERASED] if is_erased else [])
 
 

@@ -26,21 +26,3 @@ SELECT o.filter -> 'args_in' ->> 'path' AS path, o.filter ?| '{args_in,ids_in,id
               ORDER BY length(u.value), u.value) AS not_eligible
   FROM awa.batch_operations o
  WHERE o.id = %(id)s
-
-
--- name: ids_without_item
--- Returns the report about the given ids that aren't items of an operation.
--- index: the indexes of awa.items_of and awa.job_places
--- bound: the ids given
--- params: id, ids
-WITH others AS MATERIALIZED (
-    SELECT ARRAY(SELECT unnest(%(ids)s::bigint[])
-                 EXCEPT SELECT i.job_id FROM awa.items_of(%(id)s, %(ids)s::bigint[]) i) AS ids
-), marked AS (
-    SELECT u.id, u.id IN (SELECT j.id FROM awa.job_places j
-                           WHERE j.id = ANY ((SELECT ids FROM others)::bigint[])) AS has_job
-      FROM others o, unnest(o.ids) u(id)
-)
-SELECT NULL::text AS path,
-       ARRAY(SELECT m.id::text FROM marked m WHERE NOT m.has_job ORDER BY m.id) AS no_job,
-       ARRAY(SELECT m.id::text FROM marked m WHERE m.has_job ORDER BY m.id) AS not_eligible
