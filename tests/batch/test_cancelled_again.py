@@ -8,8 +8,9 @@ import pytest
 
 import awa
 from awa.batch.submit.submit import submit
+from awa.core.query.recorded_changes import RecordedChange
 from awa.jobs.change import retry_job
-from tests.batch.kit import WORK, jobs_by, operate, rows, run_to_end, undone
+from tests.batch.kit import WORK, jobs_by, operate, rows, run_to_end, undone, value
 from tests.batch.undoing import undo
 from tests.fixtures.pages import ORIGIN
 
@@ -227,3 +228,19 @@ async def test_locked_older_job_doesnt_keep_the_holder_from_being_cancelled(
         # NotFound would tell the program that no job with this key can start.
         with pytest.raises(awa.Conflict, match=f"job {shop.unpaid} has been locked"):
             await client.cancel_by_unique_key({"order": 2}, kind="work")
+
+
+@pytest.mark.parametrize(
+    ("stored", "restored"),
+    [
+        ("confirmed as cancelled", 1),  # as release 2.0 stores it
+        ("confirmed", 1),
+        ("confirmed in other words", 1),
+        ("signalled confirmed", 2),
+    ],
+)
+async def test_only_the_code_of_a_change_decides(conn, runner, shop, stored, restored):
+    code = await value(conn, "SELECT awa.change_code(%s)", stored)
+    assert code == RecordedChange.decode(stored).code
+    await conn.execute("SELECT awa.record_change(%s, %s, NULL, '{}')", [shop.paid, stored])
+    assert (await undone(conn, runner, shop.operation))["processed"] == restored

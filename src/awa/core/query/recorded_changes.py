@@ -1,8 +1,9 @@
 """The stored form of a change that somebody has made to a single job.
 
 `awa.job_changes.change` is a code, optionally followed by a space and details: "moved to slow".
-The trigger `awa.add_job_event` derives the action of a timeline event from the code. Rows of all
-releases share the table, so the details may be reworded, but a code never changes.
+SQL reads the code with `awa.change_code`: to name a timeline event, and to find the jobs that were
+cancelled again. Rows of all releases share the table, so the details may be reworded, but a code
+never changes.
 """
 
 from dataclasses import dataclass

@@ -145,9 +145,9 @@ DECLARE
 BEGIN
     SELECT j.queue, j.kind INTO job FROM awa.find_job(new.job_id) j;
     PERFORM awa.add_event(
-        'job.' || CASE split_part(new.change, ' ', 1) WHEN 'given' THEN 'reprioritised'
+        'job.' || CASE awa.change_code(new.change) WHEN 'given' THEN 'reprioritised'
                   WHEN 'confirmed' THEN 'cancelled_again'
-                  ELSE split_part(new.change, ' ', 1) END,
+                  ELSE awa.change_code(new.change) END,
         new.job_id::text, array_remove(ARRAY[job.queue], NULL),
         jsonb_build_object('change', new.change, 'kind', job.kind), new.actor, NULL);
     RETURN NULL;

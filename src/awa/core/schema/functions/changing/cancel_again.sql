@@ -1,13 +1,18 @@
 -- Cancelling a cancelled job changes nothing about the job, but it is a decision: the undo of the
 -- first cancellation must not start the job. The job's history records it.
 
+-- Returns the code of an entry in a job's history. Every release stores the code and then the
+-- details for people, as core/query/recorded_changes.py describes. Only the code decides anything.
+CREATE OR REPLACE FUNCTION awa.change_code(p_stored text) RETURNS text
+LANGUAGE sql IMMUTABLE RETURN split_part(p_stored, ' ', 1);
+
 -- Returns when cancelled jobs were cancelled again, one by one or in bulk. It is inlined.
 -- index: job_changes primary key, reselected_jobs_by_job
 CREATE OR REPLACE FUNCTION awa.repeated_cancellations()
 RETURNS TABLE (job_id bigint, at timestamptz)
 LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT entry.job_id, entry.at FROM awa.job_changes entry
-     WHERE split_part(entry.change, ' ', 1) = 'confirmed'
+     WHERE awa.change_code(entry.change) = 'confirmed'
     UNION ALL
     SELECT again.job_id, again.at FROM awa.reselected_jobs again WHERE again.is_in_force;
 END;
@@ -32,7 +37,7 @@ BEGIN
                SELECT FROM awa.finished_jobs job JOIN awa.job_changes entry USING (job_id)
                 WHERE job.job_id = given.id AND nullif(job.state, 'cancelled') IS NULL
                   AND entry.at > job.finalized_at
-                  AND split_part(entry.change, ' ', 1) IN ('cancelled', 'confirmed') OFFSET 0));
+                  AND awa.change_code(entry.change) IN ('cancelled', 'confirmed') OFFSET 0));
     locked := ARRAY(SELECT job.job_id FROM awa.finished_jobs job
                      WHERE job.job_id = ANY (undecided) AND nullif(job.state, 'cancelled') IS NULL
                      ORDER BY job.job_id FOR KEY SHARE SKIP LOCKED);
