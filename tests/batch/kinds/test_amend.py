@@ -47,6 +47,14 @@ async def test_tags_are_added_once_and_removed_by_the_undo(conn: Conn, runner: R
     assert await tags(conn) == [["a", "x"], ["a", "b", "x"], ["a", "x"], ["x", "a"]]
 
 
+async def test_preview_shows_the_tags_in_the_order_that_they_will_have(conn, runner):
+    await add_jobs(conn, 1, tags=list("qwerty"))
+    for kind, spec in ("add_tags", {"tags": ["vip", "a"]}), ("remove_tags", {"tags": ["e"]}):
+        (job,) = (await preview(conn, kind, WORK, spec))["sample"]
+        await operate(conn, runner, kind, spec, WORK)
+        assert [job["after"]["tags"]] == await tags(conn)
+
+
 async def test_tags_are_removed_and_restored_by_the_undo(conn: Conn, runner: Runner) -> None:
     await add_jobs(conn, 1, tags=["a", "b"])
     await add_scheduled(conn, 1, tags=["b"])

@@ -110,10 +110,8 @@ END $$;
 
 -- Returns the tags of a job after the changes of awa.amend_jobs.
 CREATE OR REPLACE FUNCTION awa.changed_tags(p_tags text[], p_changes jsonb) RETURNS text[]
-LANGUAGE sql IMMUTABLE
-    RETURN ARRAY(SELECT unnest(p_tags)
-                 UNION SELECT jsonb_array_elements_text(p_changes -> 'with_tags')
-                 EXCEPT SELECT jsonb_array_elements_text(p_changes -> 'without_tags'));
+LANGUAGE sql STABLE
+    RETURN (SELECT tags FROM awa.amendment_of(p_changes, NULL, p_tags, NULL, NULL));
 
 -- Returns the jobs that may have a unique key, among those in a state.
 -- bound: the held keys; for ended jobs, finished_jobs; for completed ones, also the ring
