@@ -108,6 +108,8 @@ async def test_every_interface_warns_without_a_leader(conn, runner, client, api,
     for options in ("--yes", "--yes --json"):
         printed = await command(f"bulk cancel kind:work {options}")
         assert printed.count("No maintenance leader") == 1
+    await client.pause_batch_operation(rest["id"])
+    assert (await command(f"bulk resume {rest['id']}")).count("No maintenance leader") == 1
     await lead(conn)
     assert "leader" not in await command("bulk cancel kind:work --yes")
 

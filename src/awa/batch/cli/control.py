@@ -50,7 +50,6 @@ async def pause(session: Session, operation_id: OperationId, reason: Reason = No
 async def resume(session: Session, operation_id: OperationId, reason: Reason = None) -> None:
     """Resume a paused operation where it stopped. After a failed trial, it changes all jobs."""
     row = await session.call(service.resume, operation_id, reason=reason)
-    session.out.warn(row.get("warnings", ()))
     session.out.result(row, f"Operation {operation_id} is {row['state']}.")
 
 
