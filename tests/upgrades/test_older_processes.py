@@ -1,5 +1,8 @@
 """An older process refuses a schema or an operation that it doesn't understand."""
 
+import subprocess
+import sys
+
 import pytest
 
 from awa.batch.submit.submit import submit
@@ -37,6 +40,10 @@ async def test_operation_waits_for_a_newer_leader_while_jobs_run(database_url, c
         logged.append(capfd.readouterr().err)
         return "waits for a maintenance leader of Awa 3.0" in "".join(logged)
 
+    def shown():
+        show = ["--database-url", database_url, "bulk", "show", str(operation_id)]
+        return subprocess.check_output([sys.executable, "-m", "awa", *show], text=True)
+
     async def have_run():
         return (await jobs_by(conn, "state")).get("completed") == 3
 
@@ -44,8 +51,10 @@ async def test_operation_waits_for_a_newer_leader_while_jobs_run(database_url, c
         await eventually(has_refused)
         await eventually(have_run)
         assert "older_leader" in {finding.code for finding in await examine(conn)}
+        assert "Finish the upgrade" in shown()
     assert await value(conn, "SELECT state FROM awa.batch_operations") == "pending"
     runner = await new_runner(conn, pool)
     assert "older_leader" not in {finding.code for finding in await examine(conn)}
+    assert "Finish the upgrade" not in shown()
     await run_to_end(runner)
     assert (await check_sums(conn, operation_id))["processed"] == 2

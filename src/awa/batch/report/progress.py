@@ -109,6 +109,10 @@ NO_LEADER_TEXT: Final = (
     "No maintenance leader is running, so the operation doesn't proceed. Start a worker, or run: "
     "awa maintenance run"
 )
+OLDER_LEADER_TEXT: Final = (
+    "The maintenance leader runs an earlier release, so the operation doesn't proceed. Finish the "
+    "upgrade, and it continues."
+)
 FROZEN: Final = "frozen"
 TRIAL: Final = "waiting for the trial"
 
@@ -140,6 +144,7 @@ def operation_status(
     *,
     now: datetime,
     led: bool,
+    is_leader_older: bool = False,
     ahead: int = 0,
     side_by_side: int = 2,
     hold: Hold | None = None,
@@ -166,6 +171,8 @@ def operation_status(
         wait = _Wait("waiting for an approval", "Waiting for an approval.")
     elif not led:
         wait = _Wait("no leader", NO_LEADER_TEXT)
+    elif is_leader_older:
+        wait = _Wait("waiting for the upgrade", OLDER_LEADER_TEXT)
     elif hold is not None and hold["held"] and state is not OperationState.CANCELLING:
         text = _by_whom("All operations were frozen by", hold["held_by"], hold["reason"])
         wait = _Wait(FROZEN, text)

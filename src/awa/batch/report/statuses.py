@@ -15,9 +15,10 @@ from awa.batch.report.progress import (
 from awa.batch.request import approval
 from awa.batch.request.records.parts import parts_of
 from awa.batch.rows import Hold, Operation
+from awa.core.db import run
 from awa.core.fleet.gather import is_fleet
 from awa.core.settings import Settings
-from awa.toolkit.fleet import Target
+from awa.toolkit.fleet import Target, each
 
 ACTIVE_MAX_ROWS: Final = AHEAD_COUNTED_MAX + 1
 _TAKES_A_PLACE: Final = ACTIVE_OPERATION_STATES - {OperationState.PAUSED}
@@ -31,6 +32,7 @@ async def read(
     active = await in_states(target, _TAKES_A_PLACE if competes else ())
     competitors = list(filter(_may_run, active))
     has_leader = await service.leaders(target)
+    stalled = await each(target, lambda conn: run.row(conn, "run/under_older_leader"))
 
     def status_of(operation: Operation) -> OperationStatus:
         parts = parts_of(operation)
@@ -39,6 +41,7 @@ async def read(
                 part,
                 now=datetime.now(UTC),
                 led=has_leader.get(name, True),
+                is_leader_older=bool(stalled.get(name)),
                 ahead=sum(1 for other in competitors if _runs_before(other, part)),
                 side_by_side=settings.batch_concurrency,
                 hold=freeze if name in (freeze.get("only_in") or parts) else None,
