@@ -69,6 +69,28 @@ def worker_pool(url):
     return pool
 
 
+async def test_worker_pool_lends_the_connection_that_was_returned_last(database_url):
+    async with worker_pool(database_url) as pool:
+        returned = [await pool.getconn() for _ in range(3)]
+        for conn in returned:
+            await pool.putconn(conn)
+        for _ in range(2):
+            async with connection(pool) as last, connection(pool) as previous:
+                assert [previous, last] == returned[1:]
+
+
+async def test_worker_pool_passes_over_spare_connections_that_have_closed(database_url):
+    async with worker_pool(database_url) as pool:
+        *spares, last = returned = [await pool.getconn() for _ in range(3)]
+        for conn in returned:
+            await pool.putconn(conn)
+        for conn in spares:
+            conn.pgconn.finish()
+        async with connection(pool) as first, connection(pool) as second:
+            assert first is last
+            assert not second.closed
+
+
 async def test_refused_pool_leaves_a_connection_to_other_processes(database_url, caplog):
     with limited_role(database_url, 3) as url:
         async with worker_pool(url) as pool:

@@ -35,6 +35,15 @@ class WorkerPool(OwnPool):
         """For a while, grow as soon as a caller has to wait, and keep the needed connections."""
         self._expects_work_until_s = monotonic() + EXPECTS_WORK_S
 
+    async def getconn(self, timeout: float | None = None) -> Connection:  # noqa: ASYNC109
+        """Borrow the connection that was returned last, whose session has the warmest caches.
+
+        psycopg's pool lends the one that was returned first, so the others go to the back.
+        """
+        for _ in range(self.get_stats()["pool_available"] - 1):
+            await super().putconn(await AsyncConnectionPool.getconn(self, timeout))
+        return await super().getconn(timeout)
+
     async def putconn(self, conn: Connection) -> None:
         """Return a borrowed connection."""
         self._needed_s[len(self._borrowed)] = monotonic()
