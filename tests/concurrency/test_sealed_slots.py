@@ -59,6 +59,32 @@ async def test_claim_from_a_settled_lane_opens_only_the_current_slot(stage: Stag
     await stage.audit()
 
 
+async def test_backlog_of_the_current_slot_does_not_delay_settling(stage: Stage) -> None:
+    (worker,) = await stage.actors(1)
+    await move_cursor_past(worker)
+    await worker.rotate()
+    jobs = await worker.enqueue(4)
+    await seal(worker)
+    for job in jobs[:3]:  # the first claim settles the lane, and the second makes the plans
+        async with worker.conn.transaction():
+            assert await worker.claim_ids(limit=1) == [job]
+            (opened,) = await worker.fetch(OPENED_SLOTS)
+    assert opened == [1]
+    await stage.audit()
+
+
+async def test_seal_covers_the_last_job_of_every_lane_and_closed_slot(stage: Stage) -> None:
+    (worker,) = await stage.actors(1)
+    await worker.enqueue()
+    await worker.rotate()
+    await worker.enqueue()
+    *_, last = await worker.enqueue(2, queue="other")
+    await worker.rotate()
+    await worker.enqueue()
+    await seal(worker)
+    assert await worker.fetch("SELECT sealed_seq FROM awa.ring") == (last,)
+
+
 async def test_idle_lane_is_settled_with_one_head(stage: Stage) -> None:
     (worker,) = await stage.actors(1)
     await move_cursor_past(worker)

@@ -100,4 +100,14 @@ MUTATIONS = (
         (Rewrite("lanes/claim_lane", "AND p_slot = open_slot", ""),),
         races.test_idle_lane_gets_no_head_from_a_caller_that_ignores_the_seal,
     ),
+    Mutation(
+        "a seal covers the last job of each lane",
+        (Rewrite("lanes/rotate", "entry.lane_seq DESC", "entry.lane_seq"),),
+        races.test_seal_covers_the_last_job_of_every_lane_and_closed_slot,
+    ),
+    Mutation(
+        "a seal leaves the jobs of the current slot out",
+        (Rewrite("lanes/rotate", "WHERE closed.slot <> ring.current_slot", ""),),
+        races.test_backlog_of_the_current_slot_does_not_delay_settling,
+    ),
 )

@@ -40,11 +40,13 @@ BEGIN
 END $$;
 
 -- Seals the closed slots once no job can enter them any more, so that claims can leave them out.
--- bound: once per rotation, pg_stat_activity and a lock request for each slot
+-- index: ready_entries (lane_id, lane_seq)
+-- bound: once per rotation, pg_stat_activity, and for each slot a lock request and a probe per used
+--        lane
 -- A statement writes into the slot that its snapshot shows as current. If it waits for a lock, that
 -- can be long after the rotation. Nothing here relies on when a writer gets its transaction ID.
 CREATE OR REPLACE FUNCTION awa.seal_closed_slots() RETURNS void
-LANGUAGE plpgsql VOLATILE AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     ring awa.ring;
 BEGIN
@@ -59,9 +61,17 @@ BEGIN
                 WHERE s.slot <> ring.current_slot AND awa.has_writers(s.slot)) THEN
         RETURN;
     END IF;
-    UPDATE awa.ring
+    -- 4. So a new statement sees all their jobs. The sequence's value would be a bound too, but a
+    -- backlog in the current slot would then keep its lane from being settled.
+    UPDATE awa.ring g
        SET sealed_txid = greatest(pg_snapshot_xmax(pg_current_snapshot()), pg_current_xact_id()),
-           sealed_seq = coalesce(pg_sequence_last_value('awa.job_positions'), 0)
+           sealed_seq = (
+               SELECT coalesce(max(last_job.lane_seq), 0)
+                 FROM awa.ring_slots closed, awa.used_lanes() lane(id),
+                      LATERAL (SELECT entry.lane_seq FROM awa.ready_entries entry
+                                WHERE entry.slot = closed.slot AND entry.lane_id = lane.id
+                                ORDER BY entry.lane_seq DESC LIMIT 1) last_job
+                WHERE closed.slot <> ring.current_slot)
      WHERE one;
 END $$;
 
