@@ -34,7 +34,7 @@ class Killed(Exception):
 def kill_at(monkeypatch: pytest.MonkeyPatch, statement: str, *, after: bool) -> list[str]:
     """Raise `Killed` once, directly before or after a statement; return the statement."""
     died: list[str] = []
-    rows_of, together = run.rows_of, run.together
+    count, rows_of, together = run.count, run.rows_of, run.together
 
     async def die_among(conn: Conn, asked: Any) -> None:
         for at, (text, _) in enumerate(asked):
@@ -51,6 +51,11 @@ def kill_at(monkeypatch: pytest.MonkeyPatch, statement: str, *, after: bool) -> 
         await die_among(conn, asked)
         return await together(conn, asked)
 
+    async def counted(conn: Conn, name: str, params: Any = None) -> int:
+        await die_among(conn, [(run.statement(name), params)])
+        return await count(conn, name, params)
+
+    monkeypatch.setattr(run, "count", counted)
     monkeypatch.setattr(run, "rows_of", one)
     monkeypatch.setattr(run, "together", several)
     return died
