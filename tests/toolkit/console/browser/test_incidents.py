@@ -177,7 +177,8 @@ async def retry_one_cause(user: Operator, site: Site) -> None:
     assert await site.count(queue="billing", state="failed") == expired
     assert await spread_of(site, "billing") > timedelta(minutes=9)
     await user.click("Resume this queue")
-    await expect(user.page.get_by_role("button", name="Pause this queue")).to_be_visible()
+    await expect(user.page.get_by_text("The queue billing is resumed.")).to_be_visible()
+    await expect(user.page.get_by_role("button", name="Resume this queue")).to_have_count(0)
 
 
 async def undo_a_move(user: Operator, site: Site) -> None:
