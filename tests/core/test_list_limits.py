@@ -28,12 +28,27 @@ def read_small(data: bytes) -> list[str]:
         ("- 1\n" * 201, "200 lines"),
         ("[" + "[]," * 100 + "1]", "300 items"),
         ("[1]" + " 1" * 200, "200 items"),
+        ("[" + "1," * 200 + "1]", "200 items"),
+        ('{"a": [' + "1," * 100 + '1], "b": [' + "1," * 100 + "1]}", "200 items"),
+        ('{"id": [' + "1," * 200 + "1]}", "200 items"),
     ],
-    ids=["text", "line", "row", "lines", "items", "documents"],
+    ids=["text", "line", "row", "lines", "items", "documents", "array", "envelope", "repeats"],
 )
 def test_limits_apply_to_the_unpacked_text(text: str, problem: str) -> None:
     with pytest.raises(ValidationError, match=problem):
         read_small(gzip.compress(text.encode()))
+
+
+def test_command_refuses_millions_of_items_without_parsing_them(awa, tmp_path):
+    path = tmp_path / "large.json.gz"
+    path.write_bytes(gzip.compress(b'{"kind": "a", "args": [' + b"{}," * 4_000_000, 1))
+    for words in (
+        ("bulk", "cancel", "kind:mail", "--preview", "--ids-from", str(path)),
+        ("enqueue", "--kind", "mail", "--args", f"@{path}"),
+        ("enqueue", "--file", str(path)),
+    ):
+        ran = awa(*words)
+        assert (ran.code, "more than 10,485,760 items" in " ".join(ran.err.split())) == (2, True)
 
 
 def test_lists_within_the_limits_are_read() -> None:

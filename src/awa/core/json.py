@@ -41,6 +41,8 @@ else:
 _OPTIONS = orjson.OPT_UTC_Z | orjson.OPT_NON_STR_KEYS | orjson.OPT_PASSTHROUGH_DATACLASS
 _WALKED_TOGETHER: Final = 32  # their parts stay in the processor's cache
 _OWN_TYPES: Final = frozenset({str, int, float, bool, type(None), list, dict})
+# Parsed, so many items take up to a gigabyte. That suffices for 100,000 records of 100 fields.
+INPUT_MAX_ITEMS: Final = 10 * 1024 * 1024
 # Deeper than orjson can write.
 _DEPTH_MAX_LEVELS: Final = 300
 # From this size on, avoiding a loop in Python is worth a higher fixed cost.
@@ -165,6 +167,11 @@ def loads_strictly(text: str) -> Any:
     if "\\ud" in text or "\\uD" in text or not text.isascii():
         orjson.loads(text)  # refuses lone surrogates
     return value
+
+
+def items_in(text: str) -> int:
+    """Return the most items that a JSON text can have. A list or an object counts twice."""
+    return text.count(",") + 2 * (text.count("[") + text.count("{"))
 
 
 class LossyJsonError(ValueError):

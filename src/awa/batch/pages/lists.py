@@ -40,7 +40,7 @@ router = APIRouter(route_class=PageRoute, include_in_schema=False)
 class _UploadedFile(File):
     """A list from the form, whose options are fields instead of flags."""
 
-    size_hint = TOO_LARGE_HINT
+    size_hint = f"{TOO_LARGE_HINT}, or use the command line"
 
     def option(self, name: str, value: str | int | None = None) -> str:
         field = f"the field “{name.capitalize()}”"

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import IO, Any, Final, cast
 
 from awa.core.errors import FieldProblem, ValidationError
+from awa.core.json import items_in
 
 STDIN: Final = "-"
 PART_MAX_CHARS: Final = 256 * 1024
@@ -83,6 +84,12 @@ class File:
         """Return an error that names the file."""
         message = f"{self._place(line)}: {problem}"
         return ValidationError(message, hint=hint, fields=(FieldProblem(self.field, message),))
+
+    def check_items(self, text: str, max_items: int, line: int | None = None) -> None:
+        """Raise ValidationError if parsing JSON from this file could take too much memory."""
+        if items_in(text) > max_items:
+            problem = f"it has more than {max_items:,} items of JSON"
+            raise self.error(problem, line=line, hint=self.size_hint)
 
     def option(self, name: str, value: str | int | None = None) -> str:
         """Return how a hint refers to an option for reading the file, such as "--column 3"."""

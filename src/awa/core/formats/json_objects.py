@@ -13,7 +13,7 @@ from typing import Any, Final, cast
 
 from awa.core.errors import ValidationError
 from awa.core.formats.files import MARK, File
-from awa.core.json import STRICT, LossyJsonError
+from awa.core.json import INPUT_MAX_ITEMS, STRICT, LossyJsonError
 
 # Enough for the start of a wrapper, and for most pretty-printed objects.
 AHEAD_CHARS: Final = 4_096
@@ -102,7 +102,10 @@ class _Reader:
         if chars > self._max_chars:
             limit = f"the limit of {self._max_chars:,} characters"
             raise self._error(f"this object is longer than {limit}")
-        return self._read(min(chars, self._max_chars + 1 - chars))
+        if not self._read(min(chars, self._max_chars + 1 - chars)):
+            return False
+        self._file.check_items(self._text, INPUT_MAX_ITEMS, self._line)
+        return True
 
     def _refusal(self, error: ValueError) -> ValidationError:
         if isinstance(error, LossyJsonError):

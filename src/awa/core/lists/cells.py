@@ -4,6 +4,7 @@ import re
 from typing import Final, NamedTuple, Self
 
 from awa.core.formats.files import letters
+from awa.core.json import INPUT_MAX_ITEMS
 from awa.core.query.listed import key_of
 
 Row = tuple[int, list[str]]
@@ -29,15 +30,16 @@ class Limits(NamedTuple):
     text_chars: int
     row_chars: int
     lines: int
+    """Also the limit of values or records, including repeated ones."""
     json_items: int
     workbook_bytes: int
 
 
 _MI: Final = 1024 * 1024
-FILE_LIMITS: Final = Limits(256 * _MI, 256 * _MI, 256 * _MI, 256 * _MI, 128 * _MI)
+FILE_LIMITS: Final = Limits(128 * _MI, 16 * _MI, 2 * _MI, INPUT_MAX_ITEMS, 128 * _MI)
 UPLOAD_LIMITS: Final = Limits(32 * _MI, 4 * _MI, _MI, 2 * _MI, 32 * _MI)
 """A server shares its memory with other requests, and often with an application."""
-TOO_LARGE_HINT: Final = "keep only the column that you need, or use the command line"
+TOO_LARGE_HINT: Final = "keep only the rows and the column that you need"
 
 
 class UnusableCell(str):

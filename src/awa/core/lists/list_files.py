@@ -40,7 +40,8 @@ class ListReader:
     def read(self) -> Reading:
         """Return the values, and how they were found. Raises ValidationError."""
         reading = Reading("value" if self.path else "job id")
-        for line, cell in self._cells(reading):
+        for count, (line, cell) in enumerate(self._cells(reading), 1):
+            records.check_count(self.file, count, self.limits.lines)
             if not (value := self._value(line, cell)) or value in reading.values:
                 reading.skip("repeated values" if value else "empty cells", line)
             elif len(reading.values) < listed.LIST_MAX_COUNT:
@@ -82,7 +83,7 @@ class ListReader:
             raise self.file.error("it is rich text (RTF)", hint="save it as plain text")
         if text.count("\n") > self.limits.lines:
             problem = f"it has more than {self.limits.lines:,} lines"
-            raise self.file.error(problem, hint=cells.TOO_LARGE_HINT)
+            raise self.file.error(problem, hint=self.file.size_hint)
         return text
 
     def _split(self, text: str, separator: str, *, strict: bool = True) -> Iterator[Row]:
@@ -92,7 +93,7 @@ class ListReader:
         """Return the documents of a text that is JSON, or has brackets around all its values."""
         if not records.START.match(text):
             return None if self.column == "line" else literals.read(self.file, text)
-        records.check_size(self.file, text, self.limits.json_items)
+        self.file.check_items(text, self.limits.json_items)
         try:
             return records.documents(self.file, text, self.limits.lines)
         except ValidationError:
@@ -107,6 +108,7 @@ class ListReader:
             self.file,
             parsed,
             lambda candidates: bool(self._named(records.keys_of(candidates, nested))),
+            self.limits.lines,
         )
         if keys := records.keys_of(items, nested):
             if len(named := self._named(keys)) != 1:

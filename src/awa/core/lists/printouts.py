@@ -8,7 +8,7 @@ from typing import Final
 
 from awa.core.errors import ValidationError
 from awa.core.formats.files import File
-from awa.core.lists.cells import ROW_MAX_CELLS, TOO_LARGE_HINT, Row
+from awa.core.lists.cells import ROW_MAX_CELLS, Row
 
 NO_SEPARATOR: Final = "\0"
 SPACES: Final = "  "
@@ -119,7 +119,7 @@ class _TooLong(Exception):
 
 
 def _too_long(file: File, max_chars: int) -> ValidationError:
-    return file.error(f"a row has more than {max_chars:,} characters", hint=TOO_LARGE_HINT)
+    return file.error(f"a row has more than {max_chars:,} characters", hint=file.size_hint)
 
 
 def _lines(text: str) -> Iterator[tuple[int, str]]:

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from awa.core.formats.files import File
-from awa.core.lists.cells import TOO_LARGE_HINT
 from awa.core.query.listed import key_of_json
 
 START: Final = re.compile(r'\s*(\[\s*([-\d"{\[\]]|true|false|null)|\{\s*")')
@@ -17,10 +16,10 @@ Items = list[tuple[int, Any]]
 """Values, each with the line in which its document begins."""
 
 
-def check_size(file: File, text: str, max_items: int) -> None:
-    """Raise ValidationError if JSON may have too many items. A list or an object counts twice."""
-    if text.count(",") + 2 * (text.count("[") + text.count("{")) > max_items:
-        raise file.error(f"it has more than {max_items:,} items", hint=TOO_LARGE_HINT)
+def check_count(file: File, count: int, max_count: int) -> None:
+    """Raise ValidationError if a list has too many values or records."""
+    if count > max_count:
+        raise file.error(f"it has more than {max_count:,} items", hint=file.size_hint)
 
 
 def documents(file: File, text: str, max_count: int, line: int = 1) -> Items:
@@ -41,23 +40,25 @@ def documents(file: File, text: str, max_count: int, line: int = 1) -> Items:
         except RecursionError:
             raise file.error("it is nested too deeply", line=line) from None
         parsed.append((line, value))
-        if len(parsed) > max_count:
-            raise file.error(f"it has more than {max_count:,} items", hint=TOO_LARGE_HINT)
+        check_count(file, len(parsed), max_count)
     return parsed
 
 
-def items_of(file: File, parsed: Items, has_key: Callable[[Items], bool]) -> Items:
+def items_of(file: File, parsed: Items, has_key: Callable[[Items], bool], max_count: int) -> Items:
     """Return the values or records of documents. Raises ValidationError.
 
     If no record has the wanted key, the document counts as an envelope such as `{"items": […]}`.
     """
+    check_count(file, sum(len(_listed(value)) for _, value in parsed), max_count)
     items = [(line, item) for line, value in parsed for item in _listed(value)]
     if has_key(items) or not any(isinstance(value, dict) for _, value in parsed):
         return items
     inside: dict[str, Items] = {}
+    count = 0
     for line, value in parsed:
         for key, content in value.items() if isinstance(value, dict) else ():
             if isinstance(content, list):
+                check_count(file, count := count + len(content), max_count)
                 inside.setdefault(key, []).extend((line, item) for item in content)
     keys = [key for key, content in inside.items() if has_key(content)]
     if len(keys) > 1:

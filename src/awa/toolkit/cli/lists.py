@@ -7,6 +7,7 @@ from typing import Annotated, Any, Final, Literal
 import typer
 
 from awa.core.formats.files import File
+from awa.core.lists.cells import TOO_LARGE_HINT
 from awa.core.lists.list_files import ListReader
 from awa.core.query.filter import JobFilter
 from awa.toolkit.cli.options import options_of, refuse_repeated
@@ -117,6 +118,10 @@ def list_read(context: typer.Context) -> dict[str, str]:
     return {_READ: context.meta[_READ]} if _READ in context.meta else {}
 
 
+class _ListFile(File):
+    size_hint = TOO_LARGE_HINT
+
+
 def _source(job_filter: JobFilter, flags: ListFlags) -> tuple[File, str | None] | None:
     """Return the file of the list, and the path of its argument unless it has ids."""
     if flags.ids_from is not None and flags.values_from is not None:
@@ -127,12 +132,12 @@ def _source(job_filter: JobFilter, flags: ListFlags) -> tuple[File, str | None] 
     if flags.ids_from is not None:
         if job_filter.ids is not None or job_filter.ids_in is not None:
             raise wrong("--ids-from", "--ids-from can't be combined with other ids")
-        return File(flags.ids_from, "ids_from"), None
+        return _ListFile(flags.ids_from, "ids_from"), None
     if flags.values_from is not None:
         if job_filter.args_in is not None:
             raise wrong("--values-from", "--values-from can't be combined with another list")
         empty = JobFilter.parse({"args_in": {"path": flags.arg, "values": []}})
-        return File(flags.values_from, "values_from"), empty.args_in["path"]
+        return _ListFile(flags.values_from, "values_from"), empty.args_in["path"]
     for name in "column", "sheet", "totals":
         if getattr(flags, name) is not None:
             raise wrong(f"--{name}", f"--{name} needs --ids-from or --values-from")

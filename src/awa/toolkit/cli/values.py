@@ -52,6 +52,7 @@ def json_value(text: str, option: str, *, only_object: bool = False) -> Any:
     file = _file_of(text, option)
     if file is not None:
         text = file.text(ARGS_MAX_BYTES if option == "--args" else FILE_MAX_CHARS).rstrip("\x1a")
+        file.check_items(text, json.INPUT_MAX_ITEMS)
     hint = _IDS_HINT if option == "--filter" and _IDS.match(text) else None
     try:
         value = json.loads_strictly(text)
