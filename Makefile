@@ -27,6 +27,16 @@ PLPGSQL_CHECK ?= optional
 PG15_BIN ?= /usr/lib/postgresql/15/bin
 ON_PG15 = $(if $(wildcard $(PG15_BIN)/postgres),AWA_TEST_PG_BIN=$(PG15_BIN),\
     echo "No PostgreSQL 15 in $(PG15_BIN), so the tests use the embedded server.";)
+# The server (embedded or pg15) and the storage (lanes or canonical) of `make test` and `make unit`.
+SERVER := embedded
+STORAGE :=
+ifeq ($(filter $(SERVER),embedded pg15),)
+$(error SERVER must be embedded or pg15)
+endif
+TESTED_ON = $(if $(filter pg15,$(SERVER)),$(ON_PG15)) $(STORAGE:%=AWA_TEST_STORAGE=%)
+# An expression of markers that chooses the tests of `make unit`.
+MARKS :=
+MARKED = $(if $(MARKS),-m "$(MARKS)")
 
 unexport PYTHONDONTWRITEBYTECODE
 export PIP_DISABLE_PIP_VERSION_CHECK := 1
@@ -35,7 +45,7 @@ HERE := $(shell $(PYTHON) -c 'import pathlib; print(pathlib.Path.cwd().as_uri())
 export PIP_CONSTRAINT := $(HERE)/constraints.txt
 export PIP_BUILD_CONSTRAINT := $(HERE)/constraints.txt
 
-EVERYDAY := demo dev unit format wording schema test ci
+EVERYDAY := demo dev unit format wording schema test ci ci-full
 AS_TABLE := awk -F':.*\#\# ' '{printf "  %-14s %s\n", $$1, $$2}'
 
 .PHONY: help
@@ -98,20 +108,16 @@ dev: $(DEMO_STAMP) ## Start a server, a worker and the console with example jobs
 
 .PHONY: test
 test: $(STAMP) ## Check style, types and imports, and run a selection of tests of every feature
-	@$(MAKE) --no-print-directory -j2 types lint collect MARKER=selected
-	$(PYTEST) -m selected $(ARGS)
-
-.PHONY: rest
-rest: collect ## Run the tests that `make test` leaves out, except those marked `long`
-	$(PYTEST) -m "not selected and not long and not soak" $(ARGS)
+	@$(MAKE) --no-print-directory -j2 types lint collect MARKS=selected
+	$(TESTED_ON) $(PYTEST) -m selected $(ARGS)
 
 .PHONY: collect
 collect: $(STAMP) ## Compile the tests, so that the test processes needn't each do it
-	@printed=$$($(BIN)/python -m pytest --collect-only -qq $(MARKER:%=-m %)) || { grep -v '\.py: [0-9]*$$' <<<"$$printed"; exit 1; }
+	@printed=$$($(BIN)/python -m pytest --collect-only -qq $(MARKED)) || { grep -v '\.py: [0-9]*$$' <<<"$$printed"; exit 1; }
 
 .PHONY: unit
 unit: $(STAMP) ## Run tests, long ones included: make unit ARGS="tests/cron -k pause"
-	$(PYTEST) $(ARGS)
+	$(TESTED_ON) $(PYTEST) $(MARKED) $(ARGS)
 
 .PHONY: pauses
 pauses: $(STAMP) ## Run tests while random processes are stopped for a moment, to find races (ARGS)
@@ -174,18 +180,6 @@ compat: $(STAMP) ## Run the examples in the last release's manual on this code (
 soak: $(STAMP) ## Run the long versions of the random tests
 	AWA_SOAK=1 $(PYTEST) -m soak --timeout=7200
 
-.PHONY: essential
-essential: $(STAMP) ## Run the long tests that every change has to pass, on PostgreSQL 15
-	$(ON_PG15) $(PYTEST) -m "long and essential" tests/{concurrency,guarantees,stress,upgrades} $(ARGS)
-
-.PHONY: pooler
-pooler: $(STAMP) ## Check that PostgreSQL 15 compiles no statement (JIT) behind PgBouncer
-	$(ON_PG15) $(REPEAT) $(BIN)/python -m pytest -n 2 -m compilation tests/pooler $(ARGS)
-
-.PHONY: long
-long: $(STAMP) ## Run the other long tests, on PostgreSQL 15
-	$(ON_PG15) $(PYTEST) -m "long and not essential and not compilation and not deployment and not soak" $(ARGS)
-
 .PHONY: deployment
 deployment: $(DEPLOYMENT_STAMP) ## Validate and run the files in deploy; installs nginx and other programs
 	.ci/deployment-tools "$(DEPLOYMENT_TOOLS)"
@@ -196,14 +190,6 @@ deployment: $(DEPLOYMENT_STAMP) ## Validate and run the files in deploy; install
 sql-check: $(STAMP) ## Check the functions of both storages with plpgsql_check, on PostgreSQL 15
 	$(ON_PG15) AWA_TEST_PLPGSQL_CHECK=$(PLPGSQL_CHECK) \
 	    $(BIN)/python -m pytest -rfEs tests/core/db/test_plpgsql_check.py $(ARGS)
-
-.PHONY: pg15
-pg15: $(STAMP) ## Run the tests of SQL again, on PostgreSQL 15 (PG15_BIN)
-	$(ON_PG15) $(PYTEST) -m "server and not long and not soak" $(ARGS)
-
-.PHONY: canonical
-canonical: $(STAMP) ## Run the tests of SQL again, on the canonical storage
-	AWA_TEST_STORAGE=canonical $(PYTEST) -m "storage and not long and not soak" $(ARGS)
 
 .PHONY: selection
 selection: $(STAMP) ## Measure the tests, and choose those of `make test` again; takes about half an hour
@@ -257,10 +243,16 @@ dist: $(DIST)/.made ## Build the sdist and the wheel in dist, and check them; up
 	$(DIST)/bin/python -m tests.package.check
 
 .PHONY: ci
-ci: site test sql-check rest essential pooler lowest ## Run everything that a change has to pass
+ci: site test sql-check lowest collect ## Run everything that a change has to pass
+	$(MAKE) unit MARKS="not selected and not long and not soak"
+	$(MAKE) unit MARKS="long and essential" SERVER=pg15 ARGS="tests/{concurrency,guarantees,stress,upgrades} $(ARGS)"
+	$(MAKE) unit MARKS=compilation SERVER=pg15 WORKERS=2 ARGS="tests/pooler $(ARGS)"
 
 .PHONY: ci-full
-ci-full: ci long pg15 canonical newest compat deployment dist ## Run everything that a release has to pass
+ci-full: ci newest compat deployment dist ## Run everything that a release has to pass
+	$(MAKE) unit MARKS="long and not essential and not compilation and not deployment and not soak" SERVER=pg15
+	$(MAKE) unit MARKS="server and not long and not soak" SERVER=pg15
+	$(MAKE) unit MARKS="storage and not long and not soak" STORAGE=canonical
 
 .PHONY: constraints
 constraints: ## Update constraints.txt to the newest versions

@@ -1,7 +1,7 @@
 """Behind PgBouncer, a server with its default settings compiles none of Awa's statements (JIT).
 
 pg_stat_statements counts the compilations, including those inside functions. The commands, routes
-and kinds of operation are derived, so a new one joins by itself. `make pooler` runs these tests.
+and kinds of operation are derived, so a new one joins by itself. `make ci` runs these tests.
 """
 
 import asyncio
