@@ -719,7 +719,6 @@ CREATE TABLE awa.runtimes (
     connected_as text,
     task_version text,
     releases_turns boolean,
-    knows_relay boolean,
     all_queues_slots integer,
     abandoned_threads integer,
     abandoned_by text[],

@@ -12,10 +12,9 @@ ERRORS = {
 }
 
 
-async def interrupt(worker, how="cancellation", *, releases_permits=True):
+async def interrupt(worker, how="cancellation"):
     """End the attempt of the first job while its handler goes on, and return its claim."""
-    register = "UPDATE awa.runtimes SET releases_turns = true, releases_permits = %s"
-    await worker.conn.execute(register, [releases_permits or None])
+    await worker.conn.execute("UPDATE awa.runtimes SET releases_turns = true")
     (job,) = await worker.claim(limit=1, deadline_s=3_600)
     if how == "cancellation":
         await worker.cancel_running([job.job_id])
@@ -69,13 +68,6 @@ async def test_retry_of_a_job_without_a_key_does_not_wait(stage, how):
     ids = await worker.enqueue()
     await interrupt(worker, how)
     assert await next_ids(worker) == ids
-
-
-async def test_key_does_not_wait_for_a_worker_that_releases_only_sequential_keys(stage):
-    older = await stage.actor()
-    _, second = await older.enqueue_keyed(2)
-    await interrupt(older, releases_permits=False)
-    assert await older.claim_ids() == [second]
 
 
 async def test_dead_worker_frees_the_permit(stage):

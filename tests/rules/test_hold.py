@@ -159,15 +159,6 @@ async def test_expired_rule_stops_applying_at_once_and_the_leader_releases_its_j
     assert (found["state"], found["events"][-1]["event"]) == ("expired", "expired")
 
 
-async def test_leader_of_the_previous_release_also_releases_jobs(world):
-    jobs = await world.enqueue(2)
-    await create(world, "hold", kind="k")
-    await serve(world)
-    await expire(world)
-    await world.admit()
-    assert await take_ids(world) == jobs
-
-
 async def test_held_job_that_is_moved_out_of_its_rule_is_released(world):
     moved, stays = await world.enqueue(2)
     await create(world, "hold", queue="default")

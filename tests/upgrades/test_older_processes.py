@@ -6,14 +6,16 @@ import sys
 import pytest
 
 from awa.batch.submit.submit import submit
+from awa.core.db.pool import connect
 from awa.monitoring.diagnosing.diagnosis import examine
 from tests.batch.kit import add_jobs, check_sums, jobs_by, new_runner, run_to_end, value
+from tests.conftest import STORAGE
 from tests.fixtures.waiting import eventually
-from tests.upgrades.releases import PROGRAM, RELEASES, Version, check_out
+from tests.upgrades.releases import PROGRAM, RELEASES, Version, check_out, newer
 
 pytestmark = pytest.mark.slow
 
-RELEASE_1_1 = RELEASES[16]
+RELEASE_1_2 = RELEASES[17]
 RELEASE_2_0 = RELEASES[18]
 
 
@@ -22,12 +24,29 @@ RELEASE_2_0 = RELEASES[18]
     [(str(PROGRAM), "work"), ("-m", "awa", "serve", "--port", "0"), ("-m", "awa", "migrate")],
     ids=["worker", "server", "migration"],
 )
-def test_process_before_1_2_refuses_to_start_and_says_why(database_url, command):
+def test_process_before_2_0_refuses_to_start_and_says_why(database_url, command):
     with pytest.raises(pytest.fail.Exception) as refused:
-        Version(check_out(RELEASE_1_1), database_url).run(*command)
+        Version(check_out(RELEASE_1_2), database_url).run(*command)
     output = " ".join(str(refused.value).split())
     assert "schema is newer than this program: it needs a program with schema version" in output
     assert "upgrade awa-jobs" in output.lower()
+
+
+@pytest.mark.long
+async def test_worker_of_1_2_that_was_not_stopped_completes_its_jobs(empty_database_url):
+    before, after = Version(check_out(RELEASE_1_2), empty_database_url), newer(empty_database_url)
+    before.migrate("--storage", STORAGE)
+    async with await connect(empty_database_url) as conn:
+
+        async def have_completed():
+            return set(await jobs_by(conn, "state")) == {"completed"}
+
+        with before.working():
+            before.run(str(PROGRAM), "enqueue")
+            after.migrate()
+            await add_jobs(conn, 3, kind="again")
+            await add_jobs(conn, 3, kind="report")
+            await eventually(have_completed, invariant=True)
 
 
 async def test_operation_waits_for_a_newer_leader_while_jobs_run(database_url, conn, pool, capfd):

@@ -21,6 +21,8 @@ APPLICATION = str(Path(__file__).with_name("interrupted.py"))
 CASES = [pytest.param(one, marks=[pytest.mark.long] * (one not in FORMATS)) for one in RELEASES]
 # Their rows describe the schema, or have been converted.
 REPLACED = ("schema_migrations", "schema_objects", "ended_sessions", "ring")
+# These columns have only described what a process can do.
+DROPPED = ["knows_relay"]
 IS_ALONE = "SELECT FROM pg_stat_activity WHERE datname = current_database() HAVING count(*) = 1"
 
 
@@ -37,9 +39,9 @@ async def contents(conn):
         " AND relname <> ALL (%s)",
         [list(REPLACED)],
     )
-    query = sql.SQL("SELECT to_jsonb(t) FROM awa.{} t")
+    query = sql.SQL("SELECT to_jsonb(t) - %s::text[] FROM awa.{} t")
     return {
-        name: [row for (row,) in await fetch(conn, query.format(sql.Identifier(name)))]
+        name: [row for (row,) in await fetch(conn, query.format(sql.Identifier(name)), [DROPPED])]
         for (name,) in names
     }
 

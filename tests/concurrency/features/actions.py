@@ -218,6 +218,12 @@ class Episode:
             is_late = (attempt.row.metadata or {}).get("_awa_expires") == PASSED
             assert app.calls - calls == (not is_late), f"wrong number of calls: {job}"
 
+    async def _release_and_admit(self):
+        """Do the leader's work for jobs whose hold has ended, and for those of free keys."""
+        await self.conn.execute("SELECT awa.release_held(500)")
+        # An undo that ends the delay of a sequential job leaves its admission to the leader.
+        await admit_waiting(self.conn, after=None, max_keys=100)
+
     async def _lead(self):
         """Do the leader's work for workflows and rules."""
         while await do_chores(self.conn, settings=self.leader_settings):
@@ -403,8 +409,7 @@ class Episode:
         for _ in range(SETTLE_MAX_ROUNDS):
             await self.conn.execute(BECOME_DUE)
             await self.conn.execute(HURRY_CHORES)
-            # An undo that ends the delay of a sequential job leaves its admission to the leader.
-            await admit_waiting(self.conn, after=None, max_keys=100)
+            await self._release_and_admit()
             await self._lead()
             unended = [job for job in self.memory.jobs.values() if job.state not in ENDED]
             if not unended or await self._all_waits_are_known(unended):

@@ -3,7 +3,6 @@
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
-from awa.core.engine.concurrency_keys import admit_waiting
 from awa.cron import service as cron
 from tests.batch.kit import rows
 from tests.concurrency.features import promises
@@ -52,8 +51,7 @@ class ScheduledEpisode(Episode):
         await super().play(steps)
 
     async def _lead(self):
-        # An undo that ends the delay of a sequential job leaves its admission to the leader.
-        await admit_waiting(self.conn, after=None, max_keys=100)
+        await self._release_and_admit()
         await super()._lead()
 
     async def set_schedule(self):

@@ -31,7 +31,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a line waits only for workers that release it",
-        (Rewrite("claiming/sequential", "WHERE worker.releases_permits", "WHERE true"),),
+        (Rewrite("claiming/sequential", "WHERE worker.releases_turns", "WHERE true"),),
         order.test_key_does_not_wait_for_a_worker_that_would_never_release_it,
     ),
     Mutation(

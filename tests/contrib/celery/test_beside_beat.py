@@ -104,12 +104,3 @@ async def test_entry_of_another_application_is_independent(both):
     both.app.main = "billing"
     await both.beat(0)
     assert await both.queues() == ["shop.beat", "celery"]
-
-
-async def test_beat_publishes_on_the_previous_schema(both, conn):
-    await conn.execute("ALTER FUNCTION awa.celery_take_tick RENAME TO later")
-    try:
-        await both.beat(0)
-    finally:
-        await conn.execute("ALTER FUNCTION awa.later RENAME TO celery_take_tick")
-    assert await both.queues() == ["celery"]

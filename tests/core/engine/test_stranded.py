@@ -56,7 +56,7 @@ def rescued_so_far():
     return registry.get_sample_value("awa_attempts_rescued_total", {"cause": "stranded"}) or 0
 
 
-@pytest.mark.parametrize("complete", [True, False], ids=["this release", "previous release"])
+@pytest.mark.parametrize("complete", [True, False], ids=["all attempts", "some attempts"])
 async def test_attempt_that_heartbeats_leave_out_is_rescued_logged_and_counted(
     world, caplog, complete
 ):

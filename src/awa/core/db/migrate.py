@@ -41,10 +41,10 @@ from awa.core.units.formatting import quantity
 
 # The version of this program's schema. Raise it with each new migration, and with the first change
 # of a function or view after a release.
-SCHEMA_VERSION: Final = 65
+SCHEMA_VERSION: Final = 66
 # The schema version of the oldest program that can work with this schema. Raise it with a migration
 # that removes something, one release after the last program that used it.
-OLDEST_PROGRAM: Final = 58
+OLDEST_PROGRAM: Final = 63
 
 DEFINITIONS = "definitions"
 MINIMUM_SERVER_VERSION = 150000

@@ -197,13 +197,12 @@ SELECT p.job_id, p.state FROM awa.kept_unique_keys p WHERE p.job_id = ANY (%(ids
 --         releases_turns; max_workers (or null); schema_version
 -- Also creates the lanes of its queues, so that no enqueue has to do that in a long transaction.
 INSERT INTO awa.runtimes (id, host, pid, version, roles, queues, app, schedules, on_failed,
-                          kinds, suspects, release, releases_turns, releases_permits, max_workers,
-                          retention, schema_version)
+                          kinds, suspects, release, releases_turns, max_workers, retention,
+                          schema_version)
 VALUES (%(id)s, %(host)s, %(pid)s, %(version)s, %(roles)s::text[], %(queues)s::jsonb, %(app)s,
         %(schedules)s::text[],
         %(on_failed)s::text[], %(kinds)s::text[], CASE WHEN %(isolates)s THEN '{}'::bigint[] END,
-        %(release)s, %(releases_turns)s, %(releases_turns)s, %(max_workers)s, '{}',
-        %(schema_version)s)
+        %(release)s, %(releases_turns)s, %(max_workers)s, '{}', %(schema_version)s)
 RETURNING started_at AS db_now,
           (SELECT count(awa.lane_for(q, 2)) FROM jsonb_object_keys(queues) q) AS lanes,
           awa.note_release(CASE WHEN 'worker' = ANY (roles) THEN release END,

@@ -176,14 +176,3 @@ async def test_generator_whose_code_never_ran_fails_its_job(client):
     await drain(client, reraise=False)
     with pytest.raises(awa.JobFailed, match="generator"):
         await client.result(job, 0)
-
-
-async def test_result_can_be_read_on_the_previous_schema(client, conn):
-    @client.task
-    def add() -> int:
-        return 3
-
-    job = await add.enqueue()
-    await drain(client)
-    await conn.execute("ALTER TABLE awa.job_results DROP COLUMN notes")
-    assert await add.result(job, 0) == 3

@@ -20,7 +20,7 @@ from awa.contrib.celery.database import database_of, is_ours
 from awa.contrib.celery.internals.transport import parameters_of
 from awa.contrib.celery.messages import KEY, TICK, Parameters
 from awa.core.db import run
-from awa.core.errors import SchemaNotMigrated, ValidationError, invalid_field, nearest
+from awa.core.errors import ValidationError, invalid_field, nearest
 from awa.cron.declarations import EVERY_SECOND
 from awa.cron.expression import interval_s, is_timezone, read_expression
 from awa.cron.schedule import Schedule, make_schedule
@@ -134,10 +134,7 @@ def _take_tick(app: Any, entry: Any) -> bool:
                 "next": next_tick(times, zone, now),
             }
     database = database_of(app.conf.broker_write_url)
-    try:
-        return bool(database.call(lambda conn: run.value(conn, "awa.celery_take_tick", params)))
-    except SchemaNotMigrated:  # a producer doesn't wait for `awa migrate`
-        return True
+    return bool(database.call(lambda conn: run.value(conn, "awa.celery_take_tick", params)))
 
 
 def _unsupported(schedule: Any) -> str | None:

@@ -9,9 +9,7 @@ UPDATE awa.job_results r SET notes = u.notes
 
 
 -- name: result_notes
--- Returns the notes of a job's result, or null. Producers also work with the previous schema. If
--- the table lacks the column, the name refers to the outer query.
+-- Returns the notes of a job's result, or null.
 -- index: job_results (job_id)
 -- params: id
 SELECT (SELECT notes FROM awa.job_results r WHERE r.job_id = %(id)s LIMIT 1) AS notes
-  FROM (SELECT NULL::text AS notes) absent

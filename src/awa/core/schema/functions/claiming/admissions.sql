@@ -388,8 +388,6 @@ DECLARE
     keys text[];
 BEGIN
     PERFORM awa.require_read_committed();
-    -- A leader of a release without rules calls this function while jobs are held.
-    PERFORM awa.release_held(awa.admissions_max());
     SELECT array_agg(p.key ORDER BY p.key) FILTER (WHERE f.concurrency_limit > (
                SELECT count(*) FROM awa.concurrency_admissions a WHERE a.key = p.key)),
            CASE WHEN count(p.key) >= p_keys_max THEN max(p.key) END

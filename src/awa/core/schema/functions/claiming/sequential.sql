@@ -132,8 +132,7 @@ BEGIN
      CROSS JOIN LATERAL (
            SELECT awa.is_sequential(j.concurrency_key, r.metadata) IS TRUE
              FROM awa.claimed_row(j.slot, j.lane_id, j.lane_seq, p_slot) r) job(is_sequential)
-     WHERE worker.releases_permits
-        OR worker.releases_turns AND (job.is_sequential OR j.error ? 'awaits_thread')
+     WHERE worker.releases_turns
     ON CONFLICT (key_hash, lane_seq) DO UPDATE SET runtime_id = excluded.runtime_id;
 END $$;
 

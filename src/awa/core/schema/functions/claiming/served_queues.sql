@@ -159,27 +159,3 @@ BEGIN
               AND (r.queues ? job.queue
                    OR awa.takes_kind(r, job.kind) AND r.id = ANY (unnamed.runtimes)));
 END $$;
-
--- Returns each queue without a limit that one live worker names, and in which another one runs the
--- same kinds because it serves all queues. The first worker's slots and rate don't bind the second.
--- Only programs of schema 58 call it. Drop it when OLDEST_PROGRAM rises.
--- index: runtimes_unsettled, queue_meta primary key
--- bound: the distinct queues and kinds of the live runtimes, times those that serve all queues
-CREATE OR REPLACE FUNCTION awa.queues_served_twice()
-RETURNS TABLE (queue text, named_by uuid[], taken_by uuid[])
-LANGUAGE sql STABLE ROWS 10 AS $$
-    WITH named AS MATERIALIZED (
-        SELECT name.queue, r.kinds, array_agg(r.id) AS ids
-          FROM awa.runtimes r, jsonb_object_keys(r.queues) name(queue)
-         WHERE r.state = 'alive' AND NOT r.stopping GROUP BY name.queue, r.kinds
-    ), pairs AS (
-        SELECT named.queue, named.ids, r.id FROM named JOIN awa.runtimes r
-            ON r.state = 'alive' AND NOT r.stopping AND awa.takes_unnamed(r, named.queue)
-         WHERE EXISTS (SELECT FROM unnest(named.kinds) kind
-                        WHERE awa.would_claim(r, named.queue, kind))
-           AND NOT EXISTS (SELECT FROM awa.queue_meta m WHERE m.queue = named.queue
-                              AND coalesce(m.max_running, m.rate_limit) IS NOT NULL)
-    )
-    SELECT pairs.queue, array_agg(DISTINCT named_id), array_agg(DISTINCT pairs.id)
-      FROM pairs, unnest(pairs.ids) named_id GROUP BY pairs.queue;
-$$;
