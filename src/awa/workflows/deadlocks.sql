@@ -22,10 +22,7 @@ SELECT given.key, held.holders,
                        WHERE workflow.job_id = holder.job_id OFFSET 0)
            OR EXISTS (SELECT FROM awa.finished_jobs workflow
                        WHERE workflow.job_id = holder.job_id OFFSET 0)) held
- CROSS JOIN LATERAL (
-       SELECT parked.concurrency_limit FROM awa.parked_jobs parked
-        WHERE parked.concurrency_key = given.key
-        ORDER BY parked.priority, parked.job_id LIMIT 1) head
+ CROSS JOIN awa.first_parked(given.key) head
  WHERE held.holders IS NOT NULL
 
 

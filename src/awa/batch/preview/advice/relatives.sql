@@ -27,12 +27,11 @@ WITH RECURSIVE started AS MATERIALIZED (
 )
 SELECT (SELECT awa.count_cancel_jobs(w.ids) FROM started w) AS on_cancel,
        (SELECT count(*) FROM revived r WHERE r.has_expired) AS expired,
-       (SELECT coalesce(sum(upper(ids) - lower(ids)), 0)::bigint
-          FROM unnest(awa.overtaken_jobs(ARRAY(
-                   SELECT f.job_id FROM revived r, awa.open_steps(ARRAY[r.id]) s, LATERAL (
-                          SELECT x.job_id FROM awa.finished_jobs x
-                           WHERE x.parent_step = s.step_id AND x.state <> 'completed'
-                             AND x.concurrency_limit = 1 OFFSET 0) f))) ids) AS overtaken,
+       awa.positions_in(awa.overtaken_jobs(ARRAY(
+           SELECT f.job_id FROM revived r, awa.open_steps(ARRAY[r.id]) s, LATERAL (
+                  SELECT x.job_id FROM awa.finished_jobs x
+                   WHERE x.parent_step = s.step_id AND x.state <> 'completed'
+                     AND x.concurrency_limit = 1 OFFSET 0) f))) AS overtaken,
        (SELECT coalesce(sum(s.open - s.ended), 0)::bigint FROM steps s) AS open,
        (SELECT coalesce(sum(s.ended - s.letters), 0)::bigint FROM steps s) AS failed,
        dead.letters, dead.ids[:100] AS letter_ids
