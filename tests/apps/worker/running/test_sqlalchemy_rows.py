@@ -68,6 +68,36 @@ def prices(engine):
         return list(conn.scalars(select(Plan.price).order_by(Plan.id)))
 
 
+async def test_job_that_catches_the_error_of_a_thread_reads_its_row_again(run, engine):
+    def decline(plan):
+        raise ValueError(plan.price)
+
+    async def raise_the_price():
+        with orm.Session(engine) as session:
+            plan = await asyncio.to_thread(session.get, Plan, 1)
+            await asyncio.to_thread(session.commit)
+            with pytest.raises(ValueError, match="5"):
+                await asyncio.to_thread(decline, plan)
+            await asyncio.to_thread(session.rollback)
+            with engine.begin() as other:
+                other.execute(text("UPDATE plans SET price = 500 WHERE id = 1"))
+            plan.price += 1
+            session.commit()
+
+    assert (await run(raise_the_price)).state == "completed"
+    assert prices(engine) == [501, 9]
+
+
+async def test_listeners_leave_streamed_queries_working(run, engine):
+    def features():
+        query = select(Plan).options(orm.selectinload(Plan.features))
+        with orm.Session(engine) as session:
+            plans = session.scalars(query.execution_options(yield_per=1))
+            return sum(len(plan.features) for plan in plans)
+
+    assert ((await run(features)).state, features()) == ("completed", 1)
+
+
 @pytest.mark.parametrize("then", ["returns", "writes and fails"])
 async def test_cached_row_outlives_its_session(run, engine, then):
     cache = []

@@ -142,14 +142,14 @@ class ThreadSessions:
             is_left = not (owner.is_running or self.may_have_caller)
             has_failed = raised is not None and transaction.first_call is self
             if transaction.call is self and (is_left or has_failed or not self._may_continue):
-                _release_here(transaction, owner)
+                _release_here(transaction, owner, goes_on=self._may_continue and not is_left)
         self.transactions.clear()
         _thread.call = None
 
 
-def _release_here(transaction: OpenTransaction, user: User) -> None:
+def _release_here(transaction: OpenTransaction, user: User, *, goes_on: bool = False) -> None:
     if transaction.async_session is None:
-        transaction.release(user)
+        transaction.release(user, goes_on=goes_on)
     else:  # the code has run an event loop of its own, which has ended
         transaction.forget()
 
@@ -247,6 +247,10 @@ def _on_connect(session: Any, _transaction: object, conn: Any) -> None:
 
 
 def _on_execute(state: Any) -> None:
+    # With any listener, older versions pass `yield_per` on to `selectinload`, which then fails.
+    # See SQLAlchemy's issue 13301.
+    if state.is_relationship_load and state.execution_options.get("yield_per"):
+        state.update_execution_options(yield_per=None)
     _use(state.session, writes=not state.is_select, may_wait=True)
 
 

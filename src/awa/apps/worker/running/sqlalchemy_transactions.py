@@ -106,8 +106,11 @@ class OpenTransaction:
                 hint=OWN_SESSION_HINT,
             )
 
-    def release(self, user: User) -> None:
-        """Roll back for a user that has ended, unless only the work of others would be lost."""
+    def release(self, user: User, *, goes_on: bool = False) -> None:
+        """Roll back for a user that has ended, unless only the work of others would be lost.
+
+        If only its call in a thread has ended, it `goes_on`, and expects its rows to expire.
+        """
         with self.changed:
             if not self.is_open or user not in self.users:
                 return
@@ -120,7 +123,7 @@ class OpenTransaction:
             if user in writers:
                 for writer in writers - {user}:
                     writer.has_lost_work = True
-                self._roll_back()
+                self._roll_back(expires_rows=goes_on)
                 return
             if self.owner is user:
                 self._pass_to(next(iter(others)))
@@ -192,10 +195,13 @@ class OpenTransaction:
             return self.may_have_written
         return bool(conn.exec_driver_sql(catalog.text("worker/has_written")).scalar())
 
-    def _roll_back(self) -> None:
+    def _roll_back(self, *, expires_rows: bool) -> None:
         self.is_busy = True
         try:
-            roll_back(self.session, self.flushed)
+            if expires_rows:
+                self.session.rollback()
+            else:
+                roll_back(self.session, self.flushed)
         except Exception as problem:
             log.warning("a session that a job has left open could not be rolled back: %s", problem)
         finally:
