@@ -90,7 +90,8 @@ def test_task_and_result_have_the_call_as_it_was_made(deploy, work, database_url
     assert (stored.args, stored.kwargs) == (results[0].args, results[0].kwargs) == ([1], {})
     with awa.Client(database_url) as client:
         edited = client.edit_job_args(int(results[1].id), set={"kwargs.tokens": 5})
-    assert edited.args["kwargs"] == {"document": 2, "tokens": 5, "sizes": [1, 2], "strict": False}
+    # A stored tuple would reach a worker with another default as a list.
+    assert edited.args["kwargs"] == {"document": 2, "tokens": 5, "strict": False}
     assert [ran.job.result for ran in work()] == [
         [1, 600, "tuple", True, [], False],
         [2, 5, "tuple", True, [], False],

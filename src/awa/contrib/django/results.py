@@ -101,7 +101,8 @@ def _defaults(function: Callable[..., Any]) -> dict[str, tuple[Any, int]]:
         if parameter.default is not parameter.empty and name not in supplied:
             with suppress(TypeError, ValueError):  # Python fills in the others, such as sentinels
                 stored = json.loads(json.dumps(normalize_json(parameter.default)))
-                defaults[name] = stored, checksum(stored)
+                if repr(stored) == repr(parameter.default):  # not for a tuple or an enum's member
+                    defaults[name] = stored, checksum(stored)
     return defaults
 
 
