@@ -129,8 +129,8 @@ class RetryFromDlq(EndedKind):
 
 @register
 class Discard(EndedKind):
-    """Failed and cancelled jobs are deleted. Their earlier rows and all dead letters remain. To
-    remove a person's data, use erase.
+    """Failed and cancelled jobs are deleted, except dead letters. Copies of their arguments can
+    stay in storage, so to remove a person's data, use erase.
     """
 
     name = "discard"
@@ -138,8 +138,8 @@ class Discard(EndedKind):
     title = "Discard"
     summary = "Delete the failed and cancelled jobs of a search."
     command_details = (
-        "Failed and cancelled jobs are deleted. Their earlier rows remain. To remove a person's "
-        "data, use erase."
+        "Failed and cancelled jobs are deleted. Copies of their arguments can stay in storage, so "
+        "to remove a person's data, use erase."
     )
     verb = ("Delete", "Deleting", "deleted")
     icon = "close"
@@ -165,7 +165,7 @@ class Discard(EndedKind):
 
 @register
 class PurgeDlq(Discard):
-    """Dead letters are deleted. Their earlier rows remain in storage until space is reclaimed."""
+    """Dead letters are deleted. Copies of their arguments can stay in storage."""
 
     name = "purge_dlq"
     title = "Purge dead letters"
