@@ -225,9 +225,9 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
     ) -> OperationResult | PreviewResult:
         """Delete the failed and cancelled jobs of a search.
 
-        Failed and cancelled jobs are deleted. Their earlier rows and all dead letters remain. To
-        remove a person's data, use erase. It selects jobs in these states: failed, cancelled. For
-        dead letters, use `purge_dlq`. This can't be undone.
+        Failed and cancelled jobs are deleted, except dead letters. Copies of their arguments can
+        stay in storage, so to remove a person's data, use erase. It selects jobs in these states:
+        failed, cancelled. For dead letters, use `purge_dlq`. This can't be undone.
 
         Args:
             filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter` or a mapping.
@@ -497,8 +497,8 @@ class Bulk[OperationResult, PreviewResult](BulkBase[OperationResult, PreviewResu
     ) -> OperationResult | PreviewResult:
         """Delete the dead letters of a search.
 
-        Dead letters are deleted. Their earlier rows remain in storage until space is reclaimed.
-        This can't be undone.
+        Dead letters are deleted. Copies of their arguments can stay in storage. This can't be
+        undone.
 
         Args:
             filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter` or a mapping.
