@@ -207,7 +207,8 @@ LOWEST_TESTS := tests/contrib/celery/test_{tasks,command,ticks}.py tests/contrib
     tests/pooler/test_jit.py \
     tests/{contrib,monitoring}/test_opentelemetry.py tests/monitoring/test_paging.py \
     tests/apps/client/test_function_tasks.py tests/apps/commands/test_{commands,reload}.py \
-    tests/apps/server/test_{server,wire}.py tests/toolkit/console/test_every_page.py
+    tests/apps/server/test_{server,wire}.py tests/toolkit/console/test_every_page.py \
+    tests/toolkit/http/test_uploads.py
 
 $(LOWEST)/.made: $(STAMP) tests/upgrades/lowest.py
 	$(BIN)/python -m venv --without-pip $(LOWEST)

@@ -3,11 +3,11 @@
 import asyncio
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
+from typing import Any
 from urllib.parse import parse_qsl
 
 from fastapi import Request
-from python_multipart.exceptions import FormParserError
-from python_multipart.multipart import Field, File, FormParser, parse_options_header
+from python_multipart import create_form_parser
 from starlette.exceptions import HTTPException
 
 from awa.core.errors import invalid_field
@@ -134,8 +134,7 @@ def takes_files[T](endpoint: T) -> T:
 
 async def _read(request: Request) -> Form:
     if media_type(request) == _MULTIPART and hasattr(request.scope.get("endpoint"), "takes_files"):
-        _, options = parse_options_header(request.headers["content-type"])
-        parse = partial(_parse_parts, options.get(b"boundary"))
+        parse = partial(_parse_parts, request.headers["content-type"])
         return await parsed(request, await read_bounded(request, UPLOAD_MAX_BYTES), parse)
     if media_type(request) != _FORM:
         raise HTTPException(415, f"the body must be a form: Content-Type: {_FORM}")
@@ -157,8 +156,8 @@ def _parse(body: bytes) -> Form:
     return _checked(pairs)
 
 
-def _parse_parts(boundary: bytes | None, body: bytes) -> Form:
-    fields, files = _parts(boundary, body)
+def _parse_parts(content_type: str, body: bytes) -> Form:
+    fields, files = _parts(content_type, body)
     texts = [(field.field_name or b"", field.value or b"") for field in fields]
     if sum(len(name + text) for name, text in texts if name != PASTED.encode()) > FORM_MAX_BYTES:
         raise HTTPException(413, f"the form's fields are longer than {FORM_MAX_BYTES} bytes")
@@ -174,23 +173,27 @@ def _parse_parts(boundary: bytes | None, body: bytes) -> Form:
     return form
 
 
-def _parts(boundary: bytes | None, body: bytes) -> tuple[list[Field], list[File]]:
+def _parts(content_type: str, body: bytes) -> tuple[list[Any], list[Any]]:
+    """Return the text fields and the files of an upload, as the library gives them."""
     if not body.endswith((b"--", b"--\r\n")):  # the parser would leave out the last part
         raise invalid_field("form", "is incomplete")
-    fields: list[Field] = []
-    files: list[File] = []
+    fields: list[Any] = []
+    files: list[Any] = []
+    headers = {"Content-Type": content_type.encode("latin-1")}
     # A list may have personal data, which stays off the disk.
     config = {"MAX_MEMORY_FILE_SIZE": len(body)}
     try:
-        parser = FormParser(_MULTIPART, fields.append, files.append, None, boundary, config=config)
+        parser = create_form_parser(headers, fields.append, files.append, config=config)
         for start in range(0, len(body), INLINE_MAX_BYTES):
             parser.write(body[start : start + INLINE_MAX_BYTES])
             if len(fields) > FORM_MAX_FIELDS or len(files) > 1:
-                raise invalid_field("form", f"has more than {FORM_MAX_FIELDS} fields or one file")
-        parser.finalize()
-    except FormParserError:
+                break
+        else:
+            parser.finalize()
+            return fields, files
+    except ValueError:
         raise invalid_field("form", f"is not valid {_MULTIPART}") from None
-    return fields, files
+    raise invalid_field("form", f"has more than {FORM_MAX_FIELDS} fields or one file")
 
 
 def _checked(pairs: Sequence[tuple[str, str]]) -> Form:
