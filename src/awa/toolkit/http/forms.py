@@ -158,13 +158,13 @@ def _parse(body: bytes) -> Form:
 
 def _parse_parts(content_type: str, body: bytes) -> Form:
     fields, files = _parts(content_type, body)
-    texts = [(field.field_name or b"", field.value or b"") for field in fields]
+    texts = [(field.field_name, field.value or b"") for field in fields]
     if sum(len(name + text) for name, text in texts if name != PASTED.encode()) > FORM_MAX_BYTES:
         raise HTTPException(413, f"the form's fields are longer than {FORM_MAX_BYTES} bytes")
     try:
         form = _checked([(name.decode(), text.decode()) for name, text in texts])
         for file in files:
-            if file.field_name and file.file_name:  # its name is empty if no file was chosen
+            if file.file_name:  # its name is empty if no file was chosen
                 file.file_object.seek(0)
                 content = file.file_object.read()
                 form.files[file.field_name.decode()] = (file.file_name.decode()[:200], content)
@@ -186,14 +186,15 @@ def _parts(content_type: str, body: bytes) -> tuple[list[Any], list[Any]]:
         parser = create_form_parser(headers, fields.append, files.append, config=config)
         for start in range(0, len(body), INLINE_MAX_BYTES):
             parser.write(body[start : start + INLINE_MAX_BYTES])
-            if len(fields) > FORM_MAX_FIELDS or len(files) > 1:
+            if len(fields) + len(files) > FORM_MAX_FIELDS:
                 break
-        else:
-            parser.finalize()
-            return fields, files
     except ValueError:
         raise invalid_field("form", f"is not valid {_MULTIPART}") from None
-    raise invalid_field("form", f"has more than {FORM_MAX_FIELDS} fields or one file")
+    if len(fields) + len(files) > FORM_MAX_FIELDS or len(files) > 1:
+        raise invalid_field("form", f"has more than {FORM_MAX_FIELDS} fields or one file")
+    if not all(part.field_name for part in (*fields, *files)):
+        raise invalid_field("form", "has a field without a name")
+    return fields, files
 
 
 def _checked(pairs: Sequence[tuple[str, str]]) -> Form:
