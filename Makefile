@@ -246,7 +246,7 @@ dist: $(DIST)/.made ## Build the sdist and the wheel in dist, and check them; up
 .PHONY: ci
 ci: site test sql-check lowest collect ## Run everything that a change has to pass
 	$(MAKE) unit MARKS="not selected and not long and not soak"
-	$(MAKE) unit MARKS="long and essential" SERVER=pg15 ARGS="tests/{concurrency,guarantees,stress,upgrades} $(ARGS)"
+	$(MAKE) unit MARKS="long and essential" SERVER=pg15
 	$(MAKE) unit MARKS=compilation SERVER=pg15 WORKERS=2 ARGS="tests/pooler $(ARGS)"
 
 .PHONY: ci-full

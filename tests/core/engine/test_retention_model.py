@@ -14,7 +14,7 @@ import pytest
 import awa
 from awa.core.engine.maintaining import leases, overdue
 from awa.core.engine.maintaining import maintenance_tasks as leader
-from awa.monitoring.diagnosing import diagnosis, space_findings
+from awa.monitoring.diagnosing import diagnosis
 from tests.fixtures.engine import World
 
 pytestmark = [pytest.mark.lanes, pytest.mark.slow, pytest.mark.long]
@@ -141,14 +141,15 @@ class Installation:
         return causes
 
 
-@pytest.fixture(params=[pytest.param(1, marks=pytest.mark.essential), 2])
+@pytest.fixture(params=[1, 2])
 async def model(request, world, client, connect, monkeypatch) -> Installation:
     await world.conn.execute(SIMULATED_CLOCK)
     await leases.take(world.conn, leases.LEASE_NAME, world.runtime_id, ttl_s=3600)
     model = Installation(world, client, await World.on(await connect()), seed=request.param)
     monkeypatch.setattr(leader, "SLOT_MAX_BYTES", 0)
     monkeypatch.setattr(leader, "prune_slot", partial(leader.prune_slot, carry_limit=10))
-    monkeypatch.setattr(space_findings, "overdue_query", lambda: overdue.query(model.now))
+    query = overdue.query
+    monkeypatch.setattr(overdue, "query", lambda *_: query(model.now))
     return model
 
 
