@@ -1,6 +1,7 @@
 """A change refuses a bare word and a misspelt exclusion in every interface. A list accepts them."""
 
 import json
+from contextlib import nullcontext
 from datetime import UTC, datetime
 
 import psycopg
@@ -197,6 +198,118 @@ async def test_value_is_accepted_if_it_is_numbered_known_or_like_no_selected_one
     for search in (f"kind:export {term}" for term in searches):
         await client.bulk.cancel(search, preview=True)
         await conn.execute("SELECT awa.refuse_misspelt_exclusion(%s)", [as_json(search)])
+
+
+@pytest.mark.parametrize(
+    ("typed", "stored", "is_refused"),
+    [
+        ("VIP", "vip", True),
+        ("acme_labs", "AcmeLabs", True),
+        ("glboex", "globex", True),
+        ("gloex", "globex", True),
+        ("globexx", "globex", True),
+        ("jhon@acme.com", "john@acme.com", True),
+        ("tenat:41", "tenant:41", True),
+        ("Mücnhen", "München", True),
+        ("internal", "external", False),
+        ("inactive", "active", False),
+        ("active", "inactive", False),
+        ("joan@acme.com", "john@acme.com", False),
+        ("sending", "pending", False),
+        ("eur_usd", "usd_eur", False),
+        ("acme", "labs.acme", False),
+        ("plan_a", "plan_ab", False),
+    ],
+)
+async def test_only_a_slip_of_a_value_is_refused(client, conn, typed, stored, is_refused):
+    await client.insert({"to": stored}, kind="export", tags=[stored])
+    for search in (f'-tag:"{typed}"', f'-arg:to="{typed}"'):
+        with pytest.raises(ValidationError, match="never seen") if is_refused else nullcontext():
+            await client.bulk.cancel(search, preview=True)
+        with pytest.raises(psycopg.errors.InvalidParameterValue) if is_refused else nullcontext():
+            await conn.execute("SELECT awa.refuse_misspelt_exclusion(%s)", [as_json(search)])
+
+
+async def test_first_jobs_of_the_store_decide_nothing(client, conn):
+    await client.insert_many([{"to": "other"}] * 2100, kind="export")
+    await client.insert_many([{"to": "globex"}, {"to": "initech"}], kind="export")
+    await client.insert({"to": "globe"}, kind="import")
+    others = ",".join(f"absent{letter}{other}" for letter in "abcdefgh" for other in "abcdefgh")
+    right = f"kind:export -arg:to={others},globe"
+    await client.bulk.cancel(right, preview=True)
+    await conn.execute(f"SELECT {SQL_CALLS[0]}", [as_json(right)])
+    with pytest.raises(ValidationError, match="'intech'"):
+        await client.bulk.cancel(f"{right},intech")
+    with pytest.raises(psycopg.errors.InvalidParameterValue):
+        await conn.execute(f"SELECT {SQL_CALLS[0]}", [as_json(f"{right},intech")])
+
+
+async def test_values_of_other_jobs_are_not_read_unless_a_selected_one_is_similar(client, conn):
+    escaped = {"to": 'a "quoted" name'}  # reading it calls awa.listed_key
+    await client.insert_many([escaped] * 1500, kind="import")
+    await client.insert({"to": "ada"}, kind="export")
+    async with conn.transaction():
+        await conn.execute("SET LOCAL track_functions = 'pl'")
+        await conn.execute(f"SELECT {SQL_CALLS[0]}", [as_json("kind:export -arg:to=grace")])
+        read = await conn.execute(
+            "SELECT calls FROM pg_stat_xact_user_functions WHERE funcname = 'listed_key'"
+        )
+        assert (await read.fetchone())[0] <= 1000
+
+
+@pytest.mark.usefixtures("mail")
+@pytest.mark.parametrize("typo", [TYPO, "queue:mail -tag:ACME"])
+async def test_near_ignore_confirms_an_exclusion(client, api, console, world, typo):
+    conn = world.conn
+    with pytest.raises(ValidationError) as refused:
+        await client.bulk.cancel(typo)
+    assert "near:ignore" in refused.value.hint
+    with pytest.raises(psycopg.errors.InvalidParameterValue) as in_sql:
+        await conn.execute(f"SELECT {SQL_CALLS[0]}", [as_json(typo)])
+    assert '"near_matches": "ignore"' in in_sql.value.diag.message_hint
+
+    meant = f"{typo} near:ignore"
+    tagged = await client.bulk.add_tags(meant, tags=["seen"])
+    await drain(client)
+    assert (await client.bulk.undo(tagged, meant, preview=True))["total_matched"] == 4
+    await client.bulk.undo(tagged, meant)
+    await client.bulk.submit(await client.bulk.add_tags(meant, tags=["a"], preview=True))
+    body = {"op_kind": "add_tags", "spec": {"tags": ["b"]}, "filter": json.loads(as_json(meant))}
+    assert (await api.post("/api/batch-ops", json=body)).is_success
+    await drain(client)
+    page = await console.get("/operations/new", q=meant, op_kind="cancel", check=1)
+    assert page.says("Cancel 4 jobs")
+    form = await console.get("/rules/new", q=meant, action="hold")
+    assert not form.says("never seen")
+
+    assert (await client.preview_rule("hold", {}, meant))["total_matched"] == 4
+    await client.create_rule("hold", {}, meant)
+    assert not await world.claim(queue="mail")
+    client.declare_rule("meant", "hold", {}, meant)
+    await declare(world.conn, "shop", client.declared_rules.values())
+    assert "declared_rule_misspelt" not in [one.code for one in await open_findings(world)]
+    for call in SQL_CALLS:
+        await conn.execute(f"SELECT {call}", [as_json(meant)])
+    await drain(client)
+    assert len(await client.list_jobs(state="cancelled")) == 4
+
+
+def test_commands_confirm_an_exclusion(awa, rows):
+    rows("SELECT awa.enqueue('export', '{}', tags => '{vip}')")
+    assert "near:ignore" in awa("rule", "hold", "kind:export -tag:VIP", "--yes").err
+    assert awa("rule", "hold", "kind:export -tag:VIP near:ignore", "--yes").code == 0
+    cancel = ("bulk", "cancel", "kind:export -tag:VIP", "--yes")
+    assert awa(*cancel, "--ignore-near").code == 0
+
+
+@pytest.mark.parametrize("search", ["arg:to=ada near:accept", "near:ignore"])
+async def test_rule_neither_accepts_near_matches_nor_takes_the_option_for_a_filter(
+    client, conn, search
+):
+    with pytest.raises(ValidationError):
+        await client.create_rule("hold", {}, search)
+    with pytest.raises(psycopg.errors.InvalidParameterValue):
+        await conn.execute(f"SELECT {SQL_CALLS[1]}", [as_json(search)])
 
 
 async def test_misspelt_reason_of_dead_letters_is_refused(client, world):

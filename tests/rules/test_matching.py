@@ -51,6 +51,7 @@ def values(pick, times, fingerprint):
         "context_in": {"path": "n", "values": pick.sample([0, "1.0", "2"], 2)},
         "metadata_in": {"path": "is.even", "values": ["true"]},
         "large_args": "include",
+        "near_matches": "ignore",
         "ties": some(["labelled", "labelled", "later"]),
         "ties_none": some(["labelled", "child", "unique"]),
         "workflow_id": 1_000,

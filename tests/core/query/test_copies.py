@@ -45,9 +45,8 @@ async def read(database_url):
         yield text_of
 
 
-async def test_only_tags_without_secrets_are_suggested(jobs, read, client):
+async def test_only_tags_without_secrets_are_suggested(jobs, read):
     assert json.loads(await read("/jobs/suggestions", field="tag")) == [["tenant:acme", ""]]
-    await client.insert({}, kind="other", tags=["tenant:acne"])  # so that it isn't refused
     misspelt = WHERE | {"tags_none": ["account:hunter-key", "account:huntre2-key", "tenant:acne"]}
     change = {"op_kind": "cancel", "spec": {}, "filter": misspelt}
     assert "Did you mean 'tenant:acme'?" in await read("/api/batch-ops/preview", change)

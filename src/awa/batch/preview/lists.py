@@ -28,7 +28,8 @@ async def preview_and_check_list(
     if not _has_terms_to_resolve(job_filter):
         return await preview(request)
     settled = await near_matches.settle(target, job_filter)
-    await misspelt.refuse(target, settled.filter)
+    if job_filter.near_matches != "ignore":
+        await misspelt.refuse(target, settled.filter)
     result = await preview(request.with_filter(settled.filter))
     if job_filter.args_in is not None and job_filter.near_matches is None:
         report = result["unmatched"]
@@ -52,7 +53,7 @@ async def filter_to_submit(
         is_checked = any(earlier.results.values())
     check = near_matches.settle if is_checked else near_matches.for_change
     settled = await check(target, job_filter)
-    if not is_checked:
+    if not is_checked and job_filter.near_matches != "ignore":
         await misspelt.refuse(target, settled.filter)
     return settled
 

@@ -358,9 +358,8 @@ FIELDS: Final[dict[str, FilterField]] = {
             "near:accept",
             "also if the value of arg: differs in case or punctuation",
         ),
-        Trait.SCOPE | Trait.RAW,
+        Trait.SCOPE | Trait.RAW | Trait.OWN_MATCH,
         columns=[],
-        refusal="a rule compares its values exactly",
         topic="a list of values",
     ),
     "workflow_id": FilterField(

@@ -268,7 +268,7 @@ class JobFilter(BaseModel):
         metadata_in: A value of the metadata is one of these: `{"path": "run.id", "values": [7]}`.
             In a list of such objects, all must match.
         near_matches: Whether to "accept" or "ignore" values that almost match the values of
-            `args_in`.
+            `args_in`. "ignore" also confirms exclusions that seem to be misspelt.
         large_args: With "include", conditions on arguments also check arguments above 1 MiB (256
             KiB compressed). By default, those jobs are left out.
         anywhere: This value occurs as a whole word in an argument, result, error, tag, context or

@@ -98,6 +98,9 @@ class Rule:
             for name in ("ties", "ties_none")
             if "held" in (getattr(job_filter, name) or ())
         ]
+        if job_filter.near_matches == "accept":
+            problem = "a rule compares its values exactly; leave it out, or use an operation"
+            refused.append(FieldProblem("near_matches", problem))
         if refused:
             raise invalid_fields("filter", refused)
         return cls(checked, job_filter)

@@ -29,9 +29,9 @@ LANGUAGE sql IMMUTABLE RETURN CASE p_set
         'finalized_at_lt', 'running_since_gte', 'running_since_lt']
     WHEN 'not_in_rules' THEN ARRAY['anywhere', 'awaits', 'dlq_at_gte', 'dlq_at_lt', 'dlq_reason',
         'errored_at_gte', 'errored_at_lt', 'failed_at_gte', 'failed_at_lt', 'finalized_at_gte',
-        'finalized_at_lt', 'ids', 'ids_in', 'near_matches', 'operation_id', 'parent_id', 'release',
+        'finalized_at_lt', 'ids', 'ids_in', 'operation_id', 'parent_id', 'release',
         'running_since_gte', 'running_since_lt', 'state', 'states']
-    WHEN 'not_in_holds' THEN ARRAY['anywhere', 'awaits', 'near_matches', 'parent_id', 'release']
+    WHEN 'not_in_holds' THEN ARRAY['anywhere', 'awaits', 'parent_id', 'release']
     WHEN 'not_in_exclusions' THEN ARRAY['exclude', 'is_workflow', 'large_args', 'near_matches',
         'tag', 'tags_all', 'tags_any', 'tags_none', 'ties', 'ties_none']
     WHEN 'labels' THEN ARRAY['kind', 'kind_prefix', 'kinds', 'large_args', 'near_matches',

@@ -44,7 +44,7 @@ LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     created uuid;
 BEGIN
-    IF filter - 'large_args' = '{}' AND allow_all IS NOT TRUE THEN
+    IF filter - '{large_args,near_matches}'::text[] = '{}' AND allow_all IS NOT TRUE THEN
         RAISE EXCEPTION 'the filter is empty; without a filter, the rule applies to every job'
             USING ERRCODE = '22023', COLUMN = 'filter',
             HINT = 'Pass a filter, or confirm with allow_all => true that you mean every job.';
@@ -99,6 +99,7 @@ BEGIN
             AND operand <@ to_jsonb(awa.filter_fields('ties'))
         WHEN p_field = 'exclude' THEN jsonb_array_length(operand) BETWEEN 1 AND 20
         WHEN p_field = 'large_args' THEN words = 'include'
+        WHEN p_field = 'near_matches' THEN words = 'ignore'
         WHEN p_field = 'priority' THEN awa.is_number(operand, 1, 4, true)
         WHEN p_field = 'workflow_id' THEN awa.is_number(operand, 1, 9223372036854775807, true)
         WHEN p_field ~ '^attempt_' THEN awa.is_number(operand, 0, 32767, true)
@@ -118,9 +119,9 @@ DECLARE
     fields jsonb;
 BEGIN
     -- An object with all known fields, whose values have the expected JSON types.
-    SELECT to_jsonb(parsed) || '{"queue": "", "queues": [], "args_in": {}, "exclude": []}'
-      INTO fields
-      FROM awa.rule_filter(p_filter) parsed;
+    SELECT to_jsonb(parsed)
+           || '{"queue": "", "queues": [], "args_in": {}, "exclude": [], "near_matches": ""}'
+      INTO fields FROM awa.rule_filter(p_filter) parsed;
     RETURN (SELECT field.key FROM jsonb_each(p_filter) field
              WHERE NOT fields - awa.filter_fields('not_in_rules') ? field.key
                 OR jsonb_typeof(field.value) <> jsonb_typeof(fields -> field.key)

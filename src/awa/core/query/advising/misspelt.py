@@ -5,6 +5,7 @@ has seen it, and the filter selects a similar one. If that can't be established 
 database is missing, the change only gets the remark of `exclusions.py`.
 """
 
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -17,7 +18,7 @@ from awa.core.errors import TooSlow, ValidationError, invalid_field
 from awa.core.fleet.gather import Databases, gather
 from awa.core.query.access import refuse_hidden_fields
 from awa.core.query.filter import JobFilter
-from awa.core.query.finding.suspects import relation_for
+from awa.core.query.finding.suspects import narrow, relation_for
 from awa.core.query.paths import FIELD_OF_SOURCE
 from awa.core.query.redaction import copies
 from awa.core.query.redaction.logged import mask_for_logs
@@ -49,73 +50,79 @@ class _Typo(NamedTuple):
 async def refuse(
     target: Connection | Databases, job_filter: JobFilter, *, is_rule: bool = False
 ) -> None:
-    """Raise ValidationError for a misspelt exclusion.
+    """Raise ValidationError for a misspelt exclusion, unless the filter ignores near matches.
 
     A rule also selects later jobs, so a similar kind or queue that has no job yet counts for it.
     """
-    if not (job_filter.exclude or job_filter.tags_none):
+    if not (job_filter.exclude or job_filter.tags_none) or job_filter.near_matches == "ignore":
         return
     refuse_hidden_fields(job_filter)
-    unseen = await gather(target, partial(_unseen, job_filter))
-    if unseen.errors:
-        return
-    everywhere = sorted(set.intersection(*unseen.results.values()))
-    for noun in dict(everywhere):
-        typed = [name for its_noun, name in everywhere if its_noun == noun]
-        typos = await gather(target, partial(_selected_instead, job_filter, noun, typed, is_rule))
-        if typo := next(filter(None, typos.results.values()), None):
-            raise _refusal(job_filter, typo, is_rule=is_rule)
-
-
-async def _unseen(job_filter: JobFilter, _: str, conn: Connection) -> set[tuple[str, str]]:
     fields = job_filter.to_json()
-    params = {"filter": Jsonb({name: fields.get(name) for name in ("exclude", "tags_none")})}
-    try:
-        async with bounded(conn, "checking the exclusions", "try again", max_ms=CHECK_MAX_MS):
-            rows = await run.rows(conn, "advising/unseen_exclusions", params)
-    except TooSlow:
-        return set()
+    excluded = {"filter": Jsonb({name: fields.get(name) for name in ("exclude", "tags_none")})}
+    suspects = sorted(set.intersection(*await _ask(target, partial(_suspects, excluded))))
+    for noun in dict(suspects):
+        typed = [name for its_noun, name in suspects if its_noun == noun]
+        find = partial(_similar_names, is_rule=is_rule) if noun in _NAME_FIELDS else _similar_values
+        typos = set.union(*await _ask(target, partial(find, job_filter, noun, typed)))
+        if typos and noun not in _NAME_FIELDS:  # only now is the whole store worth reading
+            typos = set.intersection(*await _ask(target, partial(_unseen, noun, typos)))
+        if typos:
+            raise _refusal(job_filter, min(typos))
+
+
+async def _ask[T](
+    target: Connection | Databases, read: Callable[[Connection], Awaitable[set[T]]]
+) -> list[set[T]]:
+    """Return the result of each database. It is empty for one that is too slow or unreachable."""
+
+    async def in_time(_: str, conn: Connection) -> set[T]:
+        try:
+            async with bounded(conn, "checking the exclusions", "try again", max_ms=CHECK_MAX_MS):
+                return await read(conn)
+        except TooSlow:
+            return set()
+
+    gathered = await gather(target, in_time)
+    return [*gathered.results.values(), *(set() for _ in gathered.errors)]
+
+
+async def _suspects(params: dict[str, Any], conn: Connection) -> set[tuple[str, str]]:
+    rows = await run.rows(conn, "advising/unseen_exclusions", params)
     return {(row["noun"], row["name"]) for row in rows}
 
 
-async def _selected_instead(
-    job_filter: JobFilter, noun: str, typed: list[str], is_rule: bool, _: str, conn: Connection
-) -> _Typo | None:
-    """Return a similar name that the filter selects in one database."""
-    try:
-        async with bounded(conn, "checking the exclusions", "try again", max_ms=CHECK_MAX_MS):
-            if noun in _NAME_FIELDS:
-                return await _similar_name(conn, job_filter, noun, typed, is_rule=is_rule)
-            return await _similar_value(conn, job_filter, noun, typed)
-    except TooSlow:
-        return None
+async def _unseen(noun: str, typos: set[_Typo], conn: Connection) -> set[_Typo]:
+    params = {"noun": noun, "typed": [typo.typed for typo in typos], "max_values": None}
+    unseen = await run.value(conn, "awa.unseen_values", params)
+    return {typo for typo in typos if typo.typed in unseen}
 
 
-async def _similar_name(
-    conn: Connection, job_filter: JobFilter, noun: str, typed: list[str], *, is_rule: bool
-) -> _Typo | None:
+async def _similar_names(
+    job_filter: JobFilter, noun: str, typed: list[str], conn: Connection, *, is_rule: bool
+) -> set[_Typo]:
+    """Return the first similar kind or queue that the filter selects."""
     params = {"filter": Jsonb(job_filter.only(_NAME_FIELDS).to_json()), "noun": noun}
     for name in typed:
         for row in await run.rows(conn, "advising/similar_names", params | {"name": name}):
             named = {noun: row["name"]}
             if await _has_job(conn, job_filter.model_copy(update=named)):
-                return _Typo(noun, name, row["name"])
+                return {_Typo(noun, name, row["name"])}
             if is_rule and not await _has_job(conn, JobFilter.parse(named)):
-                return _Typo(noun, name, row["name"])
-    return None
+                return {_Typo(noun, name, row["name"])}
+    return set()
 
 
-async def _similar_value(
-    conn: Connection, job_filter: JobFilter, noun: str, typed: list[str]
-) -> _Typo | None:
-    """Return a similar value of a selected job, unless it repeats one of the job's secrets."""
-    predicate = compile_filter(job_filter)
-    jobs = relation_for(job_filter)
+async def _similar_values(
+    job_filter: JobFilter, noun: str, typed: list[str], conn: Connection
+) -> set[_Typo]:
+    """Return the similar values of selected jobs, unless they repeat one of the job's secrets."""
+    narrowed = await narrow(conn, job_filter)
+    jobs, predicate = narrowed.jobs, narrowed.predicate
     statement = run.statement("advising/similar_values").format(jobs=jobs, filter=predicate.sql)
     rows = await run.rows_of(conn, statement, predicate.params | {"noun": noun, "typed": typed})
     shown = await copies.suggestible(conn, rows)
     typos = (_Typo(noun, row["typed"], row["name"]) for row in rows)
-    return next((typo for typo in typos if typo.meant in shown or not _term(typo)), None)
+    return {typo for typo in typos if typo.meant in shown or not _term(typo)}
 
 
 async def _has_job(conn: Connection, job_filter: JobFilter) -> bool:
@@ -125,13 +132,15 @@ async def _has_job(conn: Connection, job_filter: JobFilter) -> bool:
     return bool(await run.rows_of(conn, statement, predicate.params))
 
 
-def _refusal(job_filter: JobFilter, typo: _Typo, *, is_rule: bool) -> ValidationError:
+def _refusal(job_filter: JobFilter, typo: _Typo) -> ValidationError:
+    hint = 'if the exclusion is right, add near:ignore to the search (or "near_matches": "ignore")'
     if not (term := _term(typo)):
         return invalid_field(
             "filter",
             f"Awa has never seen the hidden value that is excluded for {typo.noun}, but the search "
             "selects a similar one; to spare those jobs, correct the value; to include them, "
             "remove it from the search",
+            hint=hint,
         )
     noun = "value" if ":" in typo.noun else _NOUNS_IN_WORDS.get(typo.noun, typo.noun)
     corrected = _search_with(job_filter, typo, [typo.meant]) or f"{term} instead"
@@ -142,9 +151,7 @@ def _refusal(job_filter: JobFilter, typo: _Typo, *, is_rule: bool) -> Validation
         f"similar {typo.meant!r}; to spare those jobs, write {corrected}; to include them, "
         f"{including}"
     )
-    start_worker = "start its worker, or " if typo.noun in _NAME_FIELDS else ""
-    for_new_name = f"if {typo.typed!r} is new, first {start_worker}enqueue one of its jobs"
-    return invalid_field("filter", message, hint=for_new_name if is_rule else None)
+    return invalid_field("filter", message, hint=hint)
 
 
 def _term(typo: _Typo) -> str:

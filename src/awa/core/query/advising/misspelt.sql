@@ -1,6 +1,6 @@
 -- name: unseen_exclusions
--- Returns some names and values that a filter excludes, and that this database has never seen.
--- bound: the whole store for each of them; the caller sets a time limit
+-- Returns some names and values that a filter excludes, and that may be misspelt.
+-- bound: the whole store for each kind and queue; the caller sets a time limit
 -- params: filter
 SELECT noun, name FROM awa.unseen_exclusions(%(filter)s)
 
@@ -18,9 +18,8 @@ SELECT meant AS name
 
 -- name: similar_values
 -- Returns the values of selected jobs that are similar to the typed ones, each with such a job.
--- bound: the whole store; the caller sets a time limit
+-- bound: the jobs that the filter reads; the caller sets a time limit
 -- params: noun, typed, and the parameters of the filter
-SELECT meant.typed, meant.name, selected.id AS job_id
-  FROM awa.similar_values(%(noun)s, %(typed)s) meant
- CROSS JOIN LATERAL (SELECT j.id FROM {jobs} j WHERE j.id <@ meant.ids AND {filter}
-                      LIMIT 1) selected
+SELECT typed, name, job_id
+  FROM awa.similar_values(%(noun)s, %(typed)s, (
+           SELECT range_agg(int8range(j.id, j.id + 1)) FROM {jobs} j WHERE {filter}))

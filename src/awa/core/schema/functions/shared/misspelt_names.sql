@@ -30,11 +30,6 @@ LANGUAGE sql IMMUTABLE BEGIN ATOMIC
         '[0-9]+|[^0-9[:punct:][:space:]]+', 'g') word);
 END;
 
--- Returns the digits of a name, in their order.
-CREATE OR REPLACE FUNCTION awa.name_digits(p_name text) RETURNS text
-LANGUAGE sql IMMUTABLE
-    RETURN regexp_replace(p_name, '[^0-9]+', '', 'g');
-
 -- Returns a text without up to one of its letters, or up to two if it is long. Two texts that
 -- differ by so many typing errors have a result in common.
 CREATE OR REPLACE FUNCTION awa.without_letters(p_text text) RETURNS SETOF text
@@ -60,7 +55,8 @@ LANGUAGE sql IMMUTABLE BEGIN ATOMIC
                               WHERE word <> ALL (typed)) only_meant(letters)
          WHERE right('.' || p_name, length(ending.name) + 1) = '.' || ending.name
            AND p_typed ~ '[^0-9[:punct:][:space:]]'
-           AND awa.name_digits(p_typed) = awa.name_digits(ending.name)
+           AND regexp_replace(p_typed, '[^0-9]', '', 'g')
+               = regexp_replace(ending.name, '[^0-9]', '', 'g')
            AND (only_typed.letters = only_meant.letters
                 OR greatest(length(only_typed.letters), length(only_meant.letters)) >= 4
                    AND translate(only_typed.letters, 'abcdefghijklmnopqrstuvwxyz', '')
@@ -70,41 +66,39 @@ LANGUAGE sql IMMUTABLE BEGIN ATOMIC
 END;
 
 -- Returns whether a filter allows a job's names, priority and tags. Its other fields aren't tested,
--- and neither is an argument that is null. The result is a set, so that the function is inlined.
+-- and neither is an argument that is null. The result is a set, so that the function is inlined,
+-- and each condition stands alone, so that one on the queue can skip whole lanes.
 CREATE OR REPLACE FUNCTION awa.allows_labels(p_filter jsonb, p_kind text, p_queue text,
                                              p_priority int, p_tags text[]) RETURNS SETOF boolean
 LANGUAGE sql IMMUTABLE BEGIN ATOMIC
     SELECT (p_filter -> 'kind' ? p_kind AND p_filter -> 'kinds' ? p_kind
-            AND starts_with(p_kind, p_filter ->> 'kind_prefix')
-            AND p_filter -> 'queue' ? p_queue AND p_filter -> 'queues' ? p_queue
-            AND p_filter ->> 'priority' = p_priority::text
+            AND starts_with(p_kind, p_filter ->> 'kind_prefix')) IS NOT FALSE
+       AND (p_filter -> 'queue' ? p_queue AND p_filter -> 'queues' ? p_queue) IS NOT FALSE
+       AND (p_filter ->> 'priority' = p_priority::text
             AND p_filter -> 'tag' ?| p_tags AND p_filter -> 'tags_any' ?| p_tags
             AND p_filter -> 'tags_all' <@ to_jsonb(p_tags)
-            AND NOT p_filter -> 'tags_none' ?| p_tags
-            AND NOT EXISTS (
-                SELECT FROM jsonb_path_query(p_filter, '$.exclude[*]') excluded
-                 WHERE coalesce(excluded -> 'kind', excluded -> 'kinds') ? p_kind
-                    OR starts_with(p_kind, excluded ->> 'kind_prefix')
-                    OR coalesce(excluded -> 'queue', excluded -> 'queues') ? p_queue))
-           IS NOT FALSE;
+            AND NOT p_filter -> 'tags_none' ?| p_tags) IS NOT FALSE
+       AND NOT EXISTS (SELECT FROM jsonb_path_query(p_filter, '$.exclude[*]') excluded
+                        WHERE coalesce(excluded -> 'kind', excluded -> 'kinds') ? p_kind
+                           OR starts_with(p_kind, excluded ->> 'kind_prefix')
+                           OR coalesce(excluded -> 'queue', excluded -> 'queues') ? p_queue);
 END;
 
--- Returns the values that jobs have for a noun other than kind and queue. It is inlined.
--- bound: the whole store
+-- Returns the values that jobs have for a noun other than kind and queue. It is inlined. A job
+-- without a value gives null, so that a LIMIT bounds the jobs that are read.
 CREATE OR REPLACE FUNCTION awa.stored_values(p_noun text) RETURNS TABLE (job_id bigint, name text)
 LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT job.job_id, unnest(CASE split_part(p_noun, ':', 1)
-               WHEN 'tag' THEN job.tags
+               WHEN 'tag' THEN job.tags || NULL::text
                WHEN 'key' THEN ARRAY[job.concurrency_key]
                WHEN 'awaits' THEN ARRAY(SELECT signal #>> '{}' FROM jsonb_path_query(
-                   job.metadata, '$._awa_awaits.signals[*]') signal)
+                   job.metadata, '$._awa_awaits.signals[*]') signal) || NULL::text
                -- Only escapes can make #>> raise an error, and it is much faster than the function.
                WHEN 'arg' THEN ARRAY[CASE
                    WHEN NOT awa.args_are_small(job.args) THEN NULL
                    WHEN strpos(job.args::text, chr(92)) > 0
                    THEN awa.listed_key(job.args, substr(p_noun, 5))
-                   ELSE substring(job.args #>> string_to_array(substr(p_noun, 5), '.')
-                                  FROM '^[^[{].*') END]
+                   ELSE job.args #>> string_to_array(substr(p_noun, 5), '.') END]
                ELSE ARRAY[awa.metadata_key(job.metadata, awa.metadata_path(p_noun))] END)
       FROM (SELECT job_id, tags, concurrency_key, metadata, args FROM awa.deferred_jobs
             UNION ALL SELECT job_id, tags, concurrency_key, metadata, args FROM awa.finished_jobs
@@ -146,60 +140,80 @@ LANGUAGE sql IMMUTABLE BEGIN ATOMIC
            jsonb_path_query(term.names, '$[*] ? (@.type() == "string")') typed;
 END;
 
--- Returns the names that a filter excludes and Awa has never seen: ten kinds and queues, and 25
--- values of each other noun. Numbers are left out, because they are never misspelt.
--- bound: the whole store for each such kind, queue and other noun; otherwise, the search ends when
---        it has seen the names
-CREATE OR REPLACE FUNCTION awa.unseen_exclusions(p_filter jsonb)
-RETURNS TABLE (noun text, name text)
+-- Returns those of some values that no job has, among so many stored values (null: all).
+-- bound: the search ends when it has seen the values
+CREATE OR REPLACE FUNCTION awa.unseen_values(p_noun text, p_typed text[], p_max_values int)
+RETURNS text[]
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_custom_plan AS $$
 DECLARE
-    unseen text[];
-    seen_names refcursor;
+    -- A FOR loop fetches ahead, so it would read on after the only job with a value.
+    seen_values NO SCROLL CURSOR FOR
+        SELECT seen.name FROM (SELECT name FROM awa.stored_values(p_noun) LIMIT p_max_values) seen
+         WHERE seen.name = ANY (p_typed);
+    unseen text[] := p_typed;
+    name_seen text;
 BEGIN
-    RETURN QUERY
-    SELECT typed.* FROM awa.excluded_names(p_filter) typed
-     WHERE typed.noun IN ('kind', 'queue')
-       AND NOT EXISTS (SELECT FROM awa.seen_names() seen
-                        WHERE seen.noun = typed.noun AND seen.name = typed.name OFFSET 0)
-     LIMIT 10;
-    FOR noun, unseen IN
-        SELECT typed.noun, array_agg(typed.name ORDER BY typed.name)
-          FROM awa.excluded_names(p_filter) typed
-         WHERE typed.noun NOT IN ('kind', 'queue') AND typed.name ~ '[^0-9[:punct:][:space:]]'
-         GROUP BY typed.noun
-    LOOP
-        -- A FOR loop fetches ahead, so it would read on after the only job with a name.
-        OPEN seen_names NO SCROLL FOR
-        SELECT seen.name FROM awa.stored_values(noun) seen WHERE seen.name = ANY (unseen);
-        WHILE unseen <> '{}' LOOP
-            FETCH seen_names INTO name;
-            EXIT WHEN NOT FOUND;
-            unseen := array_remove(unseen, name);
-        END LOOP;
-        CLOSE seen_names;
-        RETURN QUERY SELECT noun, unnest(unseen[:25]);
+    OPEN seen_values;
+    WHILE unseen <> '{}' LOOP
+        FETCH seen_values INTO name_seen;
+        EXIT WHEN NOT FOUND;
+        unseen := array_remove(unseen, name_seen);
     END LOOP;
+    CLOSE seen_values;
+    RETURN unseen;
 END $$;
 
--- Returns the values of jobs that somebody who typed some others may have meant, with these jobs.
--- bound: the whole store
--- Jobs can have millions of values, so only the 1,000 with the most similar letters are compared.
-CREATE OR REPLACE FUNCTION awa.similar_values(p_noun text, p_typed text[])
-RETURNS TABLE (typed text, name text, ids int8multirange)
+-- Returns the names that a filter excludes and that may be misspelt: ten kinds and queues that Awa
+-- has never seen, and 1,000 values of each other noun, apart from numbers and the common values.
+-- bound: the whole store for each such kind and queue; 1,000 stored values for each other noun
+CREATE OR REPLACE FUNCTION awa.unseen_exclusions(p_filter jsonb)
+RETURNS TABLE (noun text, name text)
 LANGUAGE sql STABLE BEGIN ATOMIC
-    SELECT pair.*
-      FROM (SELECT typed, known.name, known.ids
-              FROM (SELECT seen.name, range_agg(int8range(seen.job_id, seen.job_id + 1)) AS ids
-                      FROM awa.stored_values(p_noun) seen
-                     WHERE length(seen.name) <= 200 GROUP BY seen.name) known
-              JOIN unnest(p_typed) typed ON awa.name_digits(typed) = awa.name_digits(known.name)
-             ORDER BY abs(length(typed) - length(known.name))
-                      + length(translate(lower(known.name), lower(typed), ''))
-                      + length(translate(lower(typed), lower(known.name), '')), typed, known.name
-             LIMIT 1000) pair
-     WHERE awa.is_similar_name(pair.typed, pair.name);
+    (SELECT typed.* FROM awa.excluded_names(p_filter) typed
+      WHERE typed.noun IN ('kind', 'queue')
+        AND NOT EXISTS (SELECT FROM awa.seen_names() seen
+                         WHERE seen.noun = typed.noun AND seen.name = typed.name OFFSET 0)
+      LIMIT 10)
+    UNION ALL
+    SELECT typed.noun, unnest(awa.unseen_values(typed.noun, (array_agg(typed.name))[:1000], 1000))
+      FROM awa.excluded_names(p_filter) typed
+     WHERE typed.noun NOT IN ('kind', 'queue') AND typed.name ~ '[^0-9[:punct:][:space:]]'
+       AND length(typed.name) <= 200
+     GROUP BY typed.noun;
 END;
+
+-- Returns the values of some jobs that somebody who typed others may have meant, each with a job.
+-- Unlike kinds and queues, right values can be unseen, and are often other words that look alike.
+-- So apart from case and punctuation, only one letter may be missing, extra or swapped.
+-- index: primary keys, ready_entries (job_id)
+-- bound: the given jobs; for more than 2,000, the stored rows between the first and the last
+CREATE OR REPLACE FUNCTION awa.similar_values(p_noun text, p_typed text[], p_ids int8multirange)
+RETURNS TABLE (typed text, name text, job_id bigint)
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_custom_plan AS $$
+DECLARE
+    few constant bigint[] := ARRAY(SELECT generate_series(lower(span), upper(span) - 1)
+                                     FROM unnest(p_ids) span LIMIT 2001);
+BEGIN
+    RETURN QUERY
+    SELECT pair.* FROM (
+        SELECT DISTINCT given, known.name, known.job_id
+          FROM unnest(p_typed) given, array_to_string(awa.name_words(given), '') letters,
+               generate_series(0, length(letters)) place,
+               left(letters, place) head, substr(letters, place + 1) tail,
+               LATERAL (VALUES (head || substr(tail, 2)),
+                               (head || reverse(left(tail, 2)) || substr(tail, 3))
+                        UNION ALL SELECT head || chr(code) || tail
+                                    FROM generate_series(ascii('a'), ascii('z')) code) slip(meant),
+               (SELECT seen.name, min(seen.job_id) AS job_id FROM awa.stored_values(p_noun) seen
+                 WHERE CASE WHEN cardinality(few) <= 2000 THEN seen.job_id = ANY (few)
+                            ELSE seen.job_id BETWEEN lower(p_ids) AND upper(p_ids)
+                                 AND seen.job_id <@ p_ids END
+                   AND length(seen.name) <= 200 GROUP BY seen.name) known
+         WHERE slip.meant = regexp_replace(lower(known.name), '[[:punct:][:space:]]', '', 'g')
+           -- An argument that is an array or an object is no value, and may contain secrets.
+           AND NOT (p_noun ^@ 'arg:' AND left(known.name, 1) IN ('[', '{')) OFFSET 0) pair
+     WHERE awa.is_similar_name(pair.given, pair.name);
+END $$;
 
 -- Returns the kinds or the queues that somebody who typed a name may have meant.
 -- bound: the whole store
@@ -213,67 +227,56 @@ END;
 
 -- Raises an error if a filter excludes a name that Awa has never seen, while it allows the labels
 -- of a job with a similar name. Keeps no lock.
--- bound: the whole store, if the filter excludes a name that no worker has
+-- bound: the whole store, if the filter excludes a kind or queue that no worker has, or a value
+--        that is similar to one of the first 10,000 jobs whose labels and states it allows
 CREATE OR REPLACE FUNCTION awa.refuse_misspelt_exclusion(p_filter jsonb) RETURNS void
-LANGUAGE plpgsql VOLATILE AS $$
+LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_custom_plan AS $$
 DECLARE
     unseen record;
+    meant record;
+    ids int8multirange;
+    if_right constant text := 'If the exclusion is right, add "near_matches": "ignore".';
 BEGIN
-    IF NOT p_filter ?| '{exclude,tags_none}' THEN RETURN; END IF;
+    IF NOT p_filter ?| '{exclude,tags_none}' OR p_filter @> '{"near_matches": "ignore"}' THEN
+        RETURN;
+    END IF;
     PERFORM awa.begin_ring_read();
     FOR unseen IN SELECT typed.noun, array_agg(typed.name) AS names
                     FROM awa.unseen_exclusions(p_filter) typed GROUP BY typed.noun LOOP
-        IF unseen.noun IN ('kind', 'queue') THEN
-            PERFORM awa.refuse_similar_name(p_filter, unseen.noun, unnest(unseen.names));
-        ELSE
-            PERFORM awa.refuse_similar_value(p_filter, unseen.noun, unseen.names);
-        END IF;
+        FOR meant IN SELECT typed, name FROM unnest(unseen.names) typed,
+                                             awa.similar_names(unseen.noun, typed) name
+                      WHERE unseen.noun IN ('kind', 'queue') LOOP
+            CONTINUE WHEN NOT EXISTS (
+                SELECT FROM awa.jobs job,
+                       awa.allows_labels(p_filter, job.kind, job.queue, job.priority, job.tags) ok
+                 WHERE CASE unseen.noun WHEN 'kind' THEN job.kind ELSE job.queue END = meant.name
+                   AND ok);
+            RAISE EXCEPTION 'Awa has never seen the excluded % %, but the filter selects the '
+                'similar %', unseen.noun, quote_literal(meant.typed), quote_literal(meant.name)
+                USING ERRCODE = '22023', COLUMN = 'filter', HINT = format(
+                    'To spare those jobs, exclude %s instead. %s',
+                    json_build_object(unseen.noun, meant.name), if_right);
+        END LOOP;
+        CONTINUE WHEN unseen.noun IN ('kind', 'queue');
+        SELECT range_agg(int8range(allowed.id, allowed.id + 1)) INTO ids
+          FROM (SELECT job.id FROM awa.jobs job,
+                       awa.allows_labels(p_filter, job.kind, job.queue, job.priority, job.tags) ok
+                 WHERE ok AND (p_filter -> 'state' ? job.state AND p_filter -> 'states' ? job.state)
+                              IS NOT FALSE LIMIT 10000) allowed;
+        WITH pairs AS (
+            SELECT * FROM awa.similar_values(unseen.noun, unseen.names, ids) pair
+             WHERE (unseen.noun, pair.name) NOT IN (SELECT * FROM awa.excluded_names(p_filter)))
+        SELECT pairs.job_id INTO meant FROM pairs WHERE pairs.typed IN (
+            SELECT unnest(awa.unseen_values(unseen.noun, ARRAY(SELECT typed FROM pairs), NULL)));
+        CONTINUE WHEN NOT FOUND;
+        -- Values may be secret, so the error names the job.
+        RAISE EXCEPTION 'Awa has never seen a value that the filter excludes for %, but it selects '
+            'job %, which has a similar one', unseen.noun, meant.job_id
+            USING ERRCODE = '22023', COLUMN = 'filter',
+            HINT = 'To spare such jobs, exclude their value instead. ' || if_right;
     END LOOP;
     -- Rolling the block back releases its locks.
     RAISE EXCEPTION 'release the locks' USING ERRCODE = 'AW003';
 EXCEPTION WHEN SQLSTATE 'AW003' THEN
     RETURN;
-END $$;
-
--- Raises an error if a filter allows a job whose kind or queue is similar to an unseen one.
-CREATE OR REPLACE FUNCTION awa.refuse_similar_name(p_filter jsonb, p_noun text, p_typed text)
-RETURNS void
-LANGUAGE plpgsql VOLATILE AS $$
-DECLARE
-    meant text;
-BEGIN
-    FOR meant IN SELECT * FROM awa.similar_names(p_noun, p_typed) LOOP
-        CONTINUE WHEN NOT EXISTS (
-            SELECT FROM awa.jobs job,
-                        awa.allows_labels(p_filter, job.kind, job.queue, job.priority, job.tags) ok
-             WHERE CASE p_noun WHEN 'kind' THEN job.kind ELSE job.queue END = meant AND ok);
-        RAISE EXCEPTION 'Awa has never seen the excluded % %, but the filter selects the similar %',
-            p_noun, quote_literal(p_typed), quote_literal(meant)
-            USING ERRCODE = '22023', COLUMN = 'filter', HINT = format(
-                'To spare those jobs, exclude %s instead. To include them, remove the exclusion.',
-                json_build_object(p_noun, meant));
-    END LOOP;
-END $$;
-
--- The same for the unseen values of another noun. They may be secret, so the error names the job.
-CREATE OR REPLACE FUNCTION awa.refuse_similar_value(p_filter jsonb, p_noun text, p_typed text[])
-RETURNS void
-LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_custom_plan AS $$
-DECLARE
-    ids constant int8multirange := (
-        SELECT range_agg(meant.ids) FROM awa.similar_values(p_noun, p_typed) meant
-         WHERE (p_noun, meant.name) NOT IN (SELECT * FROM awa.excluded_names(p_filter)));
-    selected_id bigint;
-BEGIN
-    IF ids IS NULL THEN RETURN; END IF;
-    SELECT job.id INTO selected_id
-      FROM awa.jobs job, awa.allows_labels(p_filter, job.kind, job.queue, job.priority, job.tags) ok
-     WHERE job.id <@ ids AND ok LIMIT 1;
-    IF FOUND THEN
-        RAISE EXCEPTION 'Awa has never seen a value that the filter excludes for %, but it selects '
-            'job %, which has a similar one', p_noun, selected_id
-            USING ERRCODE = '22023', COLUMN = 'filter', HINT =
-                'To spare such jobs, exclude their value instead. To include them, remove the '
-                'exclusion.';
-    END IF;
 END $$;
