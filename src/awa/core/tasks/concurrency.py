@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from enum import Enum
+from functools import cache
 from string import Formatter
 from typing import Any, get_type_hints
 
@@ -113,10 +114,16 @@ class _Fields:
         return value
 
 
-def _is_annotated_as_base(holder: type[Any], name: str, member: Enum) -> bool:
+def _is_annotated_as_base(holder: Any, name: str, member: Enum) -> bool:
     """Return whether a field such as `status: str` holds a member, which arrives as its value."""
-    try:
-        members = union_members(get_type_hints(holder).get(name, type(member)))
-    except NameError, AttributeError:  # only a worker has to resolve the types
-        return False
+    members = _annotated_types(holder, name)
     return type(member) not in members and not {Any, type(member.value)}.isdisjoint(members)
+
+
+@cache
+def _annotated_types(holder: Any, name: str) -> list[Any]:
+    try:
+        hints = get_type_hints(holder)
+    except NameError, AttributeError:  # only a worker has to resolve the types
+        return []
+    return union_members(hints[name]) if name in hints else []
