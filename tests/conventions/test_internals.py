@@ -12,7 +12,8 @@ from tests.conventions.walk import ROOT
 # These modules check the part first, and fall back or raise a clear error. Their docstrings say how.
 CHECKED = {
     "apps/server/connections.py": "uvicorn.protocols.http.h11_impl uvicorn.server",
-    # apps/worker/running/sqlalchemy_transactions.py reads `_connections`. The search misses it.
+    # apps/worker/running/sqlalchemy_transactions.py reads `_connections`. The search misses it,
+    # and `MAP_METHODS` and `invalidated` in sqlalchemy_rows.py.
     "bridge/drivers.py": "_con _top_xact",
     "contrib/connection_users.py": (
         "single_thread_executor "

@@ -19,7 +19,9 @@ from sqlalchemy.ext.asyncio import (
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 import awa
+from awa.apps.worker.running import sqlalchemy_sessions
 from awa.apps.worker.running.event_loop import HandlerExecutor
+from awa.core.support.waiting import in_daemon_thread
 from tests.fixtures.waiting import eventually
 
 WRITE = text("SELECT awa.enqueue(kind => :name, args => '{}', queue => 'written')")
@@ -274,6 +276,37 @@ async def test_job_waits_for_the_end_of_the_job_that_has_used_its_thread(client,
         await has_written.wait()
         await asyncio.to_thread(lambda: has_begun.set() or write("kept"))
 
+    await forget.enqueue()
+    await client.start([("default", 2)], roles=["worker"])
+    await client.result(await follow.enqueue(), 60)
+    assert await committed(client) == {"kept"}
+
+
+async def test_call_finishes_the_rollback_of_an_ended_job_in_its_thread(
+    client, session, monkeypatch
+):
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+    has_ended, may_roll_back = asyncio.Event(), asyncio.Event()
+    write = writer(session, "thread")
+
+    async def in_slow_thread(function, *args):
+        has_ended.set()
+        await may_roll_back.wait()
+        await in_daemon_thread(function, *args)
+
+    @client.task
+    async def forget() -> None:
+        await asyncio.to_thread(write, "forgotten")
+
+    @client.task(max_attempts=1)
+    async def follow() -> None:
+        await has_ended.wait()
+        try:
+            await asyncio.to_thread(lambda: session.begin() and write("kept"))
+        finally:
+            may_roll_back.set()
+
+    monkeypatch.setattr(sqlalchemy_sessions, "in_daemon_thread", in_slow_thread)
     await forget.enqueue()
     await client.start([("default", 2)], roles=["worker"])
     await client.result(await follow.enqueue(), 60)

@@ -10,9 +10,9 @@ import threading
 from contextvars import ContextVar
 from functools import cache, partial
 from typing import Any, Final
-from weakref import WeakKeyDictionary, ref
+from weakref import WeakKeyDictionary, WeakSet, ref
 
-from awa.apps.worker.running.sqlalchemy_rows import take_back_changed_rows
+from awa.apps.worker.running.sqlalchemy_rows import watch_rows
 from awa.apps.worker.running.sqlalchemy_transactions import (
     APPLICATION,
     OPEN,
@@ -31,7 +31,9 @@ _releasing: Final[set[asyncio.Task[None]]] = set()
 
 
 class _Thread(threading.local):
-    call: ThreadSessions | None = None
+    def __init__(self) -> None:
+        self.call: ThreadSessions | None = None
+        self.left: WeakSet[OpenTransaction] = WeakSet()  # by its earlier calls
 
 
 _thread: Final = _Thread()
@@ -81,10 +83,10 @@ class SessionScope(User):
         if _USER.get() is self:  # the garbage collector closes an attempt in another context
             _USER.reset(self._token)
         del self._token  # it refers to the context, which may refer to this scope
-        self.is_running = False
         if raised is None and self.job is not None:
             for transaction in filter(self._job_may_commit, self.transactions.copy()):
                 transaction.leave_to_job(self)
+        self.is_running = False  # from here on, a thread may release the rest
         return list(self.transactions)
 
     def _job_may_commit(self, transaction: OpenTransaction) -> bool:
@@ -98,9 +100,9 @@ class SessionScope(User):
         """Release a transaction from the event loop. Returns the task that does so, if any."""
         if transaction.is_used_in_another_thread and transaction.owner is self:
             return None  # the call releases it
-        if (session := transaction.async_session) is not None:
-            work = session.run_sync(lambda _: transaction.release(self))
-        elif transaction.thread_id != threading.get_ident():
+        if transaction.async_session is not None:
+            work = transaction.release_async(self)
+        elif transaction.is_elsewhere:
             work = in_daemon_thread(transaction.release, self)
         else:
             transaction.release(self)
@@ -133,6 +135,14 @@ class ThreadSessions:
         return self.task is not None and not self.task.done()
 
     def __enter__(self) -> None:
+        # Finish the rollbacks of ended jobs first: no event precedes `close()` or `begin()`.
+        for transaction in list(_thread.left):
+            with transaction.changed:
+                task = transaction.task
+                if not transaction.is_open or transaction.is_elsewhere:
+                    _thread.left.discard(transaction)
+                elif not transaction.owner.is_running and (task is None or task.done()):
+                    _release_here(transaction, transaction.owner)
         _thread.call = self
 
     def __exit__(self, raised: type[BaseException] | None, *_: object) -> None:
@@ -142,14 +152,16 @@ class ThreadSessions:
             is_left = not (owner.is_running or self.may_have_caller)
             has_failed = raised is not None and transaction.first_call is self
             if transaction.call is self and (is_left or has_failed or not self._may_continue):
-                _release_here(transaction, owner, goes_on=self._may_continue and not is_left)
+                _release_here(transaction, owner)
+            elif transaction.is_open:
+                _thread.left.add(transaction)
         self.transactions.clear()
         _thread.call = None
 
 
-def _release_here(transaction: OpenTransaction, user: User, *, goes_on: bool = False) -> None:
+def _release_here(transaction: OpenTransaction, user: User) -> None:
     if transaction.async_session is None:
-        transaction.release(user, goes_on=goes_on)
+        transaction.release(user)
     else:  # the code has run an event loop of its own, which has ended
         transaction.forget()
 
@@ -167,8 +179,8 @@ def watch_sessions() -> None:
     event.listen(orm.Session, "before_flush", _on_flush)
     event.listen(orm.Session, "after_flush", _on_flushed)
     event.listen(orm.Session, "before_commit", _on_commit)
-    event.listen(orm.Session, "after_rollback", take_back_changed_rows)
     event.listen(engine.Engine, "before_cursor_execute", _on_statement, named=True)
+    watch_rows()
 
 
 def _current_user() -> User:
@@ -189,14 +201,14 @@ def _may_join(user: User) -> bool:
 def _use(session: Any, *, writes: bool = False, may_wait: bool = False) -> None:
     """Record that the current code uses a session. Raises Conflict if it must not."""
     user = _current_user()
-    if (transaction := OPEN.get(session)) is None:
+    if (transaction := OPEN.get(id(session))) is None:
         if not (_may_join(user) and session.in_transaction()):
             return
         transaction = OpenTransaction(session, APPLICATION)
         transaction.track()
     if user not in transaction.users and not _may_join(user):
         user = APPLICATION
-    if user is APPLICATION and transaction.thread_id != threading.get_ident():
+    if user is APPLICATION and transaction.is_elsewhere:
         return  # the job has passed its session to a thread of its own
     with transaction.changed:
         if transaction.is_busy or not transaction.is_open:
@@ -233,16 +245,19 @@ def _on_create(session: Any, created: Any) -> None:
 
 
 def _on_end(session: Any, ended: Any) -> None:
-    if ended.parent is None and (transaction := OPEN.get(session)) is not None:
-        is_shared = transaction.thread_id == threading.get_ident() and not transaction.is_busy
-        is_foreign = is_shared and not _current_user().works_with(transaction.owner)
+    if ended.parent is not None or (transaction := OPEN.get(id(session))) is None:
+        return
+    with transaction.changed:
+        if transaction.is_busy:  # the worker forgets it when it has finished
+            return
+        is_foreign = not (transaction.is_elsewhere or _current_user().works_with(transaction.owner))
         if is_foreign and transaction.may_have_written:
             transaction.owner.has_lost_work = True
         transaction.forget()
 
 
 def _on_connect(session: Any, _transaction: object, conn: Any) -> None:
-    if session in OPEN:
+    if id(session) in OPEN:
         _sessions_by_connection[conn] = ref(session)
 
 
@@ -256,7 +271,8 @@ def _on_execute(state: Any) -> None:
 
 def _on_statement(conn: Any, context: Any, **_: object) -> None:
     """Notice what bypasses the session, such as a bridge's statement on `session.connection()`."""
-    if (known := _sessions_by_connection.get(conn)) is not None and (session := known()) in OPEN:
+    known = _sessions_by_connection.get(conn)
+    if known is not None and id(session := known()) in OPEN:
         statement = getattr(context, "invoked_statement", None)
         _use(session, writes=not getattr(statement, "is_select", False))
 
@@ -274,7 +290,7 @@ def _on_flush(session: Any, *_: object) -> None:
 def _on_flushed(session: Any, _context: object) -> None:
     from sqlalchemy import inspect
 
-    if (transaction := OPEN.get(session)) is not None:
+    if (transaction := OPEN.get(id(session))) is not None:
         transaction.flushed.update(map(inspect, (*session.new, *session.dirty)))
 
 
@@ -287,4 +303,3 @@ def _on_commit(session: Any) -> None:
             hint=OWN_SESSION_HINT,
         )
     _use(session)
-    take_back_changed_rows(session)

@@ -9,9 +9,9 @@ import asyncio
 import sys
 import threading
 from typing import Any, Final
-from weakref import WeakSet
+from weakref import WeakSet, ref
 
-from awa.apps.worker.running.sqlalchemy_rows import roll_back
+from awa.apps.worker.running.sqlalchemy_rows import expire_spared_rows, spare_read_rows
 from awa.core.db import catalog
 from awa.core.errors import Conflict
 from awa.core.logs import Log
@@ -42,15 +42,16 @@ class User:
 
 # All code that belongs to no job. It is never refused.
 APPLICATION: Final = User()
-# The transactions that jobs use, by session.
-OPEN: Final[dict[Any, OpenTransaction]] = {}
+# The transactions that jobs use, by the `id` of their session.
+OPEN: Final[dict[int, OpenTransaction]] = {}
 
 
 class OpenTransaction:
     """The outermost transaction of a session. Its `owner` has used it last."""
 
     def __init__(self, session: Any, owner: User) -> None:
-        self.session = session
+        self.session = session  # None after its rollback
+        self._session_id = id(session)
         self.async_session = _async_session(session)
         self.owner = owner
         self.users = {owner}
@@ -64,28 +65,34 @@ class OpenTransaction:
         self.is_busy = False  # the worker itself is using the session
         self.changed = threading.Condition()
         self._loaded_by: dict[object, User] = {}  # the rows of earlier owners, by identity key
+        self._spared: list[Any] | None = None  # the unchanged rows, during the rollback
 
     @property
     def is_open(self) -> bool:
         """True until it ends, or only the application uses it."""
-        return OPEN.get(self.session) is self
+        return OPEN.get(self._session_id) is self
+
+    @property
+    def is_elsewhere(self) -> bool:
+        """True if it was last used in another thread than this one."""
+        return self.thread_id != threading.get_ident()
 
     @property
     def is_used_in_another_thread(self) -> bool:
         """True while the call that has used it last is running, in another thread than this one."""
         call = self.call
-        return call is not None and call.is_running and self.thread_id != threading.get_ident()
+        return call is not None and call.is_running and self.is_elsewhere
 
     def track(self) -> None:
         """Add it to the open transactions."""
-        OPEN[self.session] = self
+        OPEN[self._session_id] = self
         self.owner.transactions.add(self)
 
     def forget(self) -> None:
         """Remove it from the open transactions, and wake the users that wait for it."""
         with self.changed:
             if self.is_open:
-                del OPEN[self.session]
+                del OPEN[self._session_id]
             for user in self.users:
                 user.transactions.discard(self)
             self.task = self.call = self.first_call = None
@@ -106,28 +113,21 @@ class OpenTransaction:
                 hint=OWN_SESSION_HINT,
             )
 
-    def release(self, user: User, *, goes_on: bool = False) -> None:
-        """Roll back for a user that has ended, unless only the work of others would be lost.
-
-        If only its call in a thread has ended, it `goes_on`, and expects its rows to expire.
-        """
+    def release(self, user: User) -> None:
+        """Roll back for a user that has ended, unless only the work of others would be lost."""
         with self.changed:
-            if not self.is_open or user not in self.users:
-                return
-            others = {other for other in self.users if other.is_running} | {self.owner}
-            others.discard(user)
-            if self.owner is not user and self.is_used_in_another_thread:
-                writers = set()
-            else:
-                writers = self._writers(asks_database=self.owner is user) if others else {user}
-            if user in writers:
-                for writer in writers - {user}:
-                    writer.has_lost_work = True
-                self._roll_back(expires_rows=goes_on)
-                return
-            if self.owner is user:
-                self._pass_to(next(iter(others)))
-            self._remove(user)
+            try:
+                self._release(user)
+            finally:
+                self._drop_session()
+
+    async def release_async(self, user: User) -> None:
+        """Do the same as `release` for an `AsyncSession`."""
+        if self.is_open and not self.is_busy:
+            try:
+                await self.async_session.run_sync(lambda _: self._release(user))
+            finally:
+                self._drop_session()
 
     def leave_to_job(self, step: User) -> None:
         """Make the work of a step that has ended the work of its job."""
@@ -138,6 +138,24 @@ class OpenTransaction:
                 if self.owner is step:
                     self.owner = step.job
                 self._remove(step)
+
+    def _release(self, user: User) -> None:
+        if not self.is_open or user not in self.users:
+            return
+        others = {other for other in self.users if other.is_running} | {self.owner}
+        others.discard(user)
+        if self.owner is not user and self.is_used_in_another_thread:
+            writers = set()
+        else:
+            writers = self._writers(asks_database=self.owner is user) if others else {user}
+        if user in writers:
+            for writer in writers - {user}:
+                writer.has_lost_work = True
+            self._roll_back()
+            return
+        if self.owner is user:
+            self._pass_to(next(iter(others)))
+        self._remove(user)
 
     def _pass_to(self, user: User) -> None:
         if self.owner is not user:
@@ -195,15 +213,26 @@ class OpenTransaction:
             return self.may_have_written
         return bool(conn.exec_driver_sql(catalog.text("worker/has_written")).scalar())
 
-    def _roll_back(self, *, expires_rows: bool) -> None:
+    def _roll_back(self) -> None:
         self.is_busy = True
+        self._spared = []
         try:
-            if expires_rows:
+            try:
+                self._spared = spare_read_rows(self.session, self.flushed)
+            finally:
                 self.session.rollback()
-            else:
-                roll_back(self.session, self.flushed)
         except Exception as problem:
             log.warning("a session that a job has left open could not be rolled back: %s", problem)
+
+    def _drop_session(self) -> None:
+        """Finish a rollback. The session survives this only if the application has kept it."""
+        if (spared := self._spared) is None:
+            return
+        kept = ref(self.session)
+        self.session = self.async_session = self._spared = None
+        try:
+            if (session := kept()) is not None:
+                expire_spared_rows(session, spared)
         finally:
             self.forget()
 
