@@ -166,6 +166,19 @@ async def test_administrator_leaves_the_privileges_that_the_owner_would(team, mo
     assert found[0] == found[1]
 
 
+async def test_reader_of_the_views_needs_no_right_to_functions(team):
+    team.run(
+        "SELECT awa.enqueue('mail', run_at => now() + '1 hour');"
+        "REVOKE ALL ON ALL FUNCTIONS IN SCHEMA awa FROM PUBLIC;"
+        "GRANT USAGE ON SCHEMA awa TO {guest};"
+        "GRANT SELECT ON awa.jobs, awa.waiting_jobs TO {guest}"
+    )
+    team.run(TAKE_BACK)
+    await call(migrate, team, team.owner)
+    for view in ("jobs", "waiting_jobs"):
+        assert team.run(f"SELECT to_json(j) ->> 'kind' FROM awa.{view} j", team.guest) == ["mail"]
+
+
 async def test_objects_of_the_application_keep_their_owner(team):
     team.run(
         "CREATE TABLE awa.notes (id serial); CREATE VIEW awa.report AS SELECT id FROM awa.jobs;"

@@ -2,6 +2,4 @@
 -- index: the indexes of awa.lane_backlog; deferred_jobs primary key
 -- bound: the backlog
 CREATE OR REPLACE VIEW awa.waiting_backlog AS
-SELECT * FROM awa.lane_backlog
-UNION ALL
-SELECT d.*, NULL, NULL, NULL FROM awa.deferred_places d WHERE d.state <> 'waiting_external';
+SELECT * FROM awa.lane_backlog UNION ALL SELECT *, NULL, NULL, NULL FROM awa.deferred_backlog;
