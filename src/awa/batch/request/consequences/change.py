@@ -13,9 +13,10 @@ from awa.batch.kinds.effects import Effect
 from awa.batch.request.consequences.cases import AFFECTED, Case
 from awa.batch.request.consequences.table import TABLE
 from awa.core.query.filter import JobFilter
-from awa.core.query.ties import COLUMNS, TIES, for_chunk
+from awa.core.query.ties import ALL_JOBS, COLUMNS, TIES, for_chunk
 
 _NO_SKIP_REASON: Final = "NULL::text"
+_INLINED_MAX_IDS: Final = 1_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +101,7 @@ class Change:
         """The cases that apply."""
         excluded = () if self.filter is None else self.filter.ties_none or ()
         return [
-            self._with_operation(applied)
+            self._for_filter(applied)
             for applied in cases_of(self.spec.effects)
             if applied.case.in_rules in (None, self.is_rule)
             and applied.case.if_named in (None, self._names(applied.tie))
@@ -170,11 +171,14 @@ class Change:
         ]
         return f"coalesce({', '.join([self.skip_reason, *reasons])})"
 
-    def _with_operation(self, applied: Applied) -> Applied:
-        """Return a case whose condition has the filter's operation in place of `$operation`."""
+    def _for_filter(self, applied: Applied) -> Applied:
+        """Return a case that has the filter's `$operation`, and examines only the filter's ids."""
         operation = sql.quote(self.filter and self.filter.operation_id)
-        when = applied.case.when.replace("$operation", operation)
-        return replace(applied, case=replace(applied.case, when=when))
+        when, hint = applied.when.replace("$operation", operation), applied.hint
+        if hint and self.filter and 0 < len(ids := self.filter.ids or ()) <= _INLINED_MAX_IDS:
+            listed = f"p_ids => ARRAY{list(ids)}::bigint[]"
+            when, hint = when.replace(ALL_JOBS, listed), hint.replace(ALL_JOBS, listed)
+        return replace(applied, case=replace(applied.case, when=when, hint=hint))
 
     def _sets(self, column: str) -> bool:
         """Return whether the spec has a new value for a column. An undo can restore any."""
