@@ -12,7 +12,8 @@ LANGUAGE sql IMMUTABLE
         WHEN 'cancels' THEN '{cancel,dedupe}'
         WHEN 'revives' THEN '{retry,retry_from_dlq}'
         WHEN 'only_moves' THEN '{move_queue,set_priority}'
-    END::text[]);
+        ELSE NULL::text[]  -- a cast of the result would prevent inlining
+    END);
 
 -- Returns the kind that a policy means by the name of a kind or a command.
 CREATE OR REPLACE FUNCTION awa.kind_named(p_name text) RETURNS text

@@ -18,16 +18,19 @@ SELECT id, op_kind, state, filter, spec, confirmed, started_at,
 -- Returns those of the given jobs that operations are about to stop, with these operations. Keeps
 -- no lock on a partition.
 -- index: the indexes of awa.stopping_operations, awa.rules_to_check, awa.rule_verdicts and
---        awa.item_of; primary keys of confirmed_jobs and announced_skips; ready_entries (job_id)
--- bound: the given jobs, times the operations that have no hold or whose hold can match them
+--        awa.items_of; primary keys of confirmed_jobs and announced_skips; ready_entries (job_id)
+-- bound: the open operations; the given jobs, times the operations that can select them
 -- Until an operation has confirmed its jobs or listed them as items, only its hold knows them.
 CREATE OR REPLACE FUNCTION awa.about_to_stop(p_jobs bigint[])
 RETURNS TABLE (job_id bigint, operation_id uuid)
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 #variable_conflict use_column
+DECLARE
+    given_ids int8multirange;
 BEGIN
     IF p_jobs = '{}' OR NOT EXISTS (SELECT FROM awa.stopping_operations) THEN RETURN; END IF;
+    given_ids := (SELECT range_agg(int8range(id, id + 1)) FROM unnest(p_jobs) id);
     BEGIN
         PERFORM awa.begin_ring_read();
         RETURN QUERY
@@ -51,7 +54,15 @@ BEGIN
                                      checked.rules) matched
              WHERE matched.action = 'hold'
             UNION ALL
-            SELECT unnest(p_jobs), operation.id, false FROM awa.stopping_operations operation
+            SELECT known.job_id, operation.id, false FROM awa.stopping_operations operation
+             CROSS JOIN LATERAL (
+                   SELECT item.job_id FROM awa.items_of(operation.id, p_jobs) item
+                    WHERE operation.started_at IS NOT NULL
+                   UNION ALL
+                   SELECT generate_series(lower(span), upper(span) - 1)
+                     FROM awa.confirmed_jobs confirmed, unnest(confirmed.ids * given_ids) span
+                    WHERE confirmed.operation_id = operation.id AND confirmed.block
+                          BETWEEN lower(given_ids) >> 12 AND (upper(given_ids) - 1) >> 12) known
              WHERE NOT EXISTS (SELECT FROM awa.active_rules hold WHERE hold.id = operation.id
                                OFFSET 0)
         )
