@@ -53,7 +53,7 @@ async def of_job(conn: Connection, op_kind: str, spec: Mapping[str, Any], job_id
     Call it before the change, with a spec that has been checked.
     """
     job_filter = JobFilter(ids=[job_id])
-    change = Change(get(op_kind).model_construct(**spec), job_filter)
+    change = Change(get(op_kind).model_construct(**spec), job_filter, has_all_ids=True)
     jobs = replace(matching(change.spec, job_filter), jobs=sql.SQL("awa.job_places"))
     async with without_jit(conn):
         counted = await consequence_counts.warnings(conn, change, jobs)

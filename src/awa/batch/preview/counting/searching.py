@@ -71,7 +71,7 @@ async def count_selection(
     counted = await count(
         conn,
         operation.subject,
-        Change(rule or spec, operation.filter, is_rule=rule is not None),
+        Change(rule or spec, operation.filter, is_rule=rule is not None, has_all_ids=True),
         jobs,
         ineligible.count,
         plan_limits=operation.options.get("plan_limits"),

@@ -95,6 +95,8 @@ class Change:
     spec: Kind
     filter: JobFilter | None = None
     is_rule: bool = False
+    has_all_ids: bool = False
+    """Whether the filter is a request's. That of a running operation keeps only its first ID."""
 
     @cached_property
     def cases(self) -> list[Applied]:
@@ -175,7 +177,8 @@ class Change:
         """Return a case that has the filter's `$operation`, and examines only the filter's ids."""
         operation = sql.quote(self.filter and self.filter.operation_id)
         when, hint = applied.when.replace("$operation", operation), applied.hint
-        if hint and self.filter and 0 < len(ids := self.filter.ids or ()) <= _INLINED_MAX_IDS:
+        ids = self.filter.ids if self.filter and self.has_all_ids else None
+        if hint and ids and len(ids) <= _INLINED_MAX_IDS:
             listed = f"p_ids => ARRAY{list(ids)}::bigint[]"
             when, hint = when.replace(ALL_JOBS, listed), hint.replace(ALL_JOBS, listed)
         return replace(applied, case=replace(applied.case, when=when, hint=hint))
