@@ -244,13 +244,13 @@ dist: $(DIST)/.made ## Build the sdist and the wheel in dist, and check them; up
 	$(DIST)/bin/python -m tests.package.check
 
 .PHONY: ci
-ci: site test sql-check lowest collect ## Run everything that a change has to pass
+ci: site test sql-check collect ## Run everything that a change has to pass
 	$(MAKE) unit MARKS="not selected and not long and not soak"
 	$(MAKE) unit MARKS="long and essential" SERVER=pg15
 	$(MAKE) unit MARKS=compilation SERVER=pg15 WORKERS=2 ARGS="tests/pooler $(ARGS)"
 
 .PHONY: ci-full
-ci-full: ci newest compat deployment dist ## Run everything that a release has to pass
+ci-full: ci lowest newest compat deployment dist ## Run everything that a release has to pass
 	$(MAKE) unit MARKS="long and not essential and not compilation and not deployment and not soak" SERVER=pg15
 	$(MAKE) unit MARKS="server and not long and not soak" SERVER=pg15
 	$(MAKE) unit MARKS="storage and not long and not soak" STORAGE=canonical

@@ -123,6 +123,7 @@ async def run_in_turn(client, first, args, second):
         for what in ("cursor", "block", "statement")
     ],
 )
+@pytest.mark.sample(12)
 async def test_job_after_a_failure_keeps_its_writes(client, notes, place, what):
     failing = register(client, place, leave_and_fail)
     await run_in_turn(client, failing, [what], register(client, place, write))

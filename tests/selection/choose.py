@@ -15,13 +15,13 @@ from pathlib import PurePosixPath
 
 from tests.fixtures import passes
 from tests.selection import recording
-from tests.upgrades.releases import FORMATS
+from tests.upgrades.releases import OLDER_COMMIT
 
 SHARE = 0.98
 MEASURES = ("lines", "lines in the tests' own process", "SQL functions")
 # The cheapest test that matches each pattern is required, and so is one test of each folder.
 REQUIRED = (
-    rf"tests/upgrades/test_releases.py::test_filled_database.*{FORMATS[-1][:8]}",
+    rf"tests/upgrades/test_releases.py::test_filled_database.*{OLDER_COMMIT[:8]}",
     r"tests/concurrency/test_kill.py::test_no_job_is_lost",
     r"tests/toolkit/console/browser/test_pages.py::test_every_page_is_accessible",
 )

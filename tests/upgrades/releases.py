@@ -38,8 +38,6 @@ RELEASES = (
 OLDER_COMMIT = RELEASES[-1]
 # The releases since 1.0.0.
 STABLE = RELEASES[15:]
-# The releases that began a format of the data.
-FORMATS = tuple(RELEASES[number] for number in (0, 1, 3, 5, *range(9, 19)))
 WITH_WORKFLOWS = RELEASES[3:]
 
 ADVICE = """
@@ -53,6 +51,12 @@ ROOT = Path(__file__).parents[2]
 CHECKOUTS = ROOT / ".cache" / "releases"
 PROGRAM = Path(__file__).with_name("program.py")
 TIMEOUT_S = 240
+
+
+def as_cases(releases):
+    """Return releases as cases of a test. All are long, except the first and the last three."""
+    quick = (releases[0], *releases[-3:])
+    return [pytest.param(one, marks=[pytest.mark.long] * (one not in quick)) for one in releases]
 
 
 @cache

@@ -7,14 +7,14 @@ import pytest
 import awa
 from awa.testing import drain
 from tests.upgrades import open_windows, open_workflows
-from tests.upgrades.releases import RELEASES, WITH_WORKFLOWS, Version, check_out
+from tests.upgrades.releases import RELEASES, WITH_WORKFLOWS, Version, as_cases, check_out
 
 pytestmark = pytest.mark.slow
 
 REPEATED = "SELECT what FROM effects GROUP BY what HAVING count(*) > 1"
 
 
-@pytest.mark.parametrize("commit", WITH_WORKFLOWS, ids=lambda commit: commit[:8])
+@pytest.mark.parametrize("commit", as_cases(WITH_WORKFLOWS), ids=lambda commit: commit[:8])
 async def test_open_workflows_finish_and_repeat_no_step(empty_database_url, commit):
     Version(check_out(commit), empty_database_url).run(open_workflows.__file__)
     async with awa.AsyncClient(empty_database_url) as client:

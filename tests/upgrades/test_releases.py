@@ -14,11 +14,9 @@ from awa.embedded.binaries import find_binaries
 from awa.monitoring.diagnosing.installation import examine
 from tests.fixtures.waiting import eventually
 from tests.upgrades.blocking import tables_read_by_migrations
-from tests.upgrades.releases import FORMATS, OLDER_COMMIT, RELEASES, ROOT, Version, check_out
+from tests.upgrades.releases import OLDER_COMMIT, RELEASES, ROOT, Version, as_cases, check_out
 
 APPLICATION = str(Path(__file__).with_name("interrupted.py"))
-# One release of each format isn't long.
-CASES = [pytest.param(one, marks=[pytest.mark.long] * (one not in FORMATS)) for one in RELEASES]
 # Their rows describe the schema, or have been converted.
 REPLACED = ("schema_migrations", "schema_objects", "ended_sessions", "ring")
 # These columns have only described what a process can do.
@@ -60,7 +58,7 @@ def schema_of(url, binaries):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("storage", [LANES, pytest.param(CANONICAL, marks=pytest.mark.long)])
-@pytest.mark.parametrize("release", CASES, ids=lambda commit: commit[:8])
+@pytest.mark.parametrize("release", as_cases(RELEASES), ids=lambda commit: commit[:8])
 async def test_filled_database_of_a_release_opens_whole(
     release, storage, empty_database_url, pg_binaries
 ):
