@@ -96,7 +96,7 @@ class Change:
     filter: JobFilter | None = None
     is_rule: bool = False
     has_all_ids: bool = False
-    """Whether the filter is a request's. That of a running operation keeps only its first ID."""
+    """True for a request's filter. The filter of a running operation keeps only its first ID."""
 
     @cached_property
     def cases(self) -> list[Applied]:
