@@ -35,12 +35,12 @@ def waiting_for(job_id: int) -> Iterator[None]:
 
 
 async def wait(event: asyncio.Event, seconds: float | None) -> bool:
-    """Wait until the event is set. Returns False after the timeout."""
+    """Wait until the event is set or the time has passed. Returns whether it is set."""
     try:
         async with asyncio.timeout(seconds):
             return await event.wait()
     except TimeoutError:
-        return False
+        return event.is_set()  # both can happen in one turn of the event loop
 
 
 async def wait_for_any(events: Iterable[asyncio.Event], seconds: float | None) -> None:
