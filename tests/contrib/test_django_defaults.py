@@ -33,6 +33,16 @@ def positional(document, tokens=600, /, sizes=(1, 2), since=NOTHING, *rest, stri
     return [document, tokens, type(sizes).__name__, since is NOTHING, rest, strict]
 
 
+def with_secrets(
+    api_key="old-key",
+    url="postgresql://crm:old-password@db/crm",
+    headers={"Authorization": "old-header"},  # noqa: B006
+    model="small",
+    max_tokens=20_000_000,
+):
+    return [api_key, url, headers, model, max_tokens]
+
+
 @pytest.fixture
 def deploy(jobs, monkeypatch):
     """Give one path the task of another function."""
@@ -97,3 +107,11 @@ def test_task_and_result_have_the_call_as_it_was_made(deploy, work, database_url
         [2, 5, "tuple", True, [], False],
         [3, 4, "list", False, [6], False],
     ]
+
+
+def test_secret_default_is_not_stored_and_comes_from_the_worker(deploy, work, monkeypatch):
+    deploy(with_secrets).enqueue()
+    monkeypatch.setattr(with_secrets, "__defaults__", ("new", "newer", {}, "small", 20_000_000))
+    (ran,) = work()
+    assert ran.job.args["kwargs"] == {"model": "small", "max_tokens": 20_000_000}
+    assert ran.job.result == ["new", "newer", {}, "small", 20_000_000]

@@ -28,6 +28,7 @@ from awa.core.django_calls import filled_names
 from awa.core.filled_defaults import checksum
 from awa.core.job import Job
 from awa.core.outcome import TerminalError
+from awa.core.query.redaction.masking import Mask
 from awa.core.states import JobState
 from awa.core.support.annotations import signature_of
 
@@ -94,16 +95,22 @@ def stored_arguments(task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) 
 
 @lru_cache(maxsize=CACHED_MAX_TASKS)
 def _defaults(function: Callable[..., Any]) -> dict[str, tuple[Any, int]]:
-    """Return the JSON value and the checksum of each default that no wrapper replaces."""
+    """Return the JSON value and the checksum of each default that a job stores."""
     supplied = wrapping(function).supplied
     defaults = {}
     for name, parameter in signature_of(function).parameters.items():
         if parameter.default is not parameter.empty and name not in supplied:
             with suppress(TypeError, ValueError):  # Python fills in the others, such as sentinels
                 stored = json.loads(json.dumps(normalize_json(parameter.default)))
-                if repr(stored) == repr(parameter.default):  # not for a tuple or an enum's member
+                is_exact = repr(stored) == repr(parameter.default)  # unlike a tuple or an enum
+                if is_exact and not _is_secret(name, stored):
                     defaults[name] = stored, checksum(stored)
     return defaults
+
+
+def _is_secret(name: str, default: object) -> bool:
+    """Return whether a default would be hidden. A number, as in `tokens=600`, may be a cost."""
+    return not isinstance(default, int | float) and Mask.of().value({name: default})[1]
 
 
 def _needless_defaults(stored: Mapping[str, Any], task: Any) -> Iterator[str]:
