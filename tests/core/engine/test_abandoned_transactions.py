@@ -47,5 +47,7 @@ async def test_rights_to_end_the_session_of_another_role(
         if not is_ended:
             assert await is_idle()
             assert "pg_read_all_stats and pg_signal_backend" in caplog.text
+            assert f"session {frozen.info.backend_pid}" in caplog.text
+            assert "pg_terminate_backend" not in caplog.text
     finally:
         await frozen.close()

@@ -281,9 +281,8 @@ async def _end_abandoned_transactions(
         else:
             log.error(
                 "a worker has stopped in a transaction, whose locks can block the rescue of jobs, "
-                "and this role can't inspect or end it; grant it pg_read_all_stats and "
-                "pg_signal_backend, or run as the worker's role: SELECT pg_terminate_backend(pid) "
-                "FROM pg_stat_activity WHERE pid = %d AND wait_event_type = 'Client'",
+                "and this role can't inspect or end its database session %d; grant the role "
+                "pg_read_all_stats and pg_signal_backend",
                 pid,
             )
 
