@@ -69,3 +69,16 @@ def test_frames_from_another_machine_are_recognised(path, is_shown, is_grouped):
     assert (path in text) is is_shown
     assert "exec(compile(" in text
     assert "KeyError: 'key'" in text
+
+
+def test_unknown_argument_is_not_called_an_unknown_kind(awa, producer, failed):
+    job = producer.insert({"text": "hello"}, kind="render")
+
+    @producer.task
+    def render(body: str = "") -> None: ...
+
+    drain_sync(producer)
+    out = awa("job", "show", str(job.id)).out
+    assert "has no argument 'text'" in " ".join(out.split())
+    assert "UnknownJobKind" not in out
+    assert "ValidationError: " in awa("job", "show", failed).out

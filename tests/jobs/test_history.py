@@ -159,3 +159,12 @@ async def test_snooze_does_not_take_the_error_of_an_earlier_run(world: World) ->
         await claim_and(world, "snoozed", delay_s=0.0, **end)
         await world.promote()
     assert await errors_in_history(world, job_id) == [("attempt_failed", "lost")]
+
+
+@pytest.mark.parametrize(("more", "label"), [({}, "UnknownJobKind"), ({"arguments": ["a"]}, None)])
+async def test_only_an_unknown_kind_is_labelled_as_one(world: World, more, label) -> None:
+    (job_id,) = await world.enqueue()
+    error = {"kind": "UnknownJobKind", "error": "unknown", **more}
+    await claim_and(world, "snoozed", delay_s=60.0, error=error)
+    events = timeline.events(await world.job(job_id), [], [])  # its lane entries have been deleted
+    assert [event["error_kind"] for event in events if event["error"]] == [label]

@@ -368,7 +368,7 @@ def _error_fields(error: Any) -> dict[str, Any]:
         return {}
     return {
         "error": _text(error.get("error")),
-        "error_kind": _text(error.get("kind")),
+        "error_kind": None if "arguments" in error else _text(error.get("kind")),
         "traceback": _text(error.get("traceback")),
     }
 

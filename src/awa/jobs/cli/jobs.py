@@ -136,7 +136,8 @@ def _json(value: Any) -> RenderableType:
 
 
 def _error_line(error: dict[str, Any]) -> RenderableType:
-    kind = f"{error['kind']}: " if error.get("kind") else ""
+    # An unknown argument is stored like an unknown kind.
+    kind = f"{error['kind']}: " if error.get("kind") and "arguments" not in error else ""
     at = datetime.fromisoformat(error["at"]) if error.get("at") else None
     words = f"  attempt {error.get('attempt', '?')}, {cell(at)}: {kind}"
     return StoredText(words + str(error.get("error", "")))
