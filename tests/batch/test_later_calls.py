@@ -10,7 +10,7 @@ from awa.batch.preview.preview import preview
 from awa.batch.request import approval
 from awa.batch.submit import control
 from awa.batch.submit.submit import submit
-from awa.batch.submit.undo import undo
+from awa.batch.submit.undo import preview_undo, undo
 from awa.core.engine import confirm
 from awa.core.engine.inserting.enqueue import enqueue_many, enqueue_one
 from awa.core.errors import UniqueConflict
@@ -243,3 +243,28 @@ async def test_call_gets_a_job_while_another_transaction_keeps_the_old_one(conn,
         assert (await call(conn, "ignore", 2)).insertion == "inserted"
     await run_to_end(runner)
     assert await left(conn) == [2]
+
+
+@pytest.mark.parametrize(
+    ("unique_opts", "ties"),
+    [
+        (BY_USER, ["unique"]),
+        ({"key": "user"}, ["unique"]),
+        ({"by_args": True}, []),  # a later call with this key has the same arguments
+        (CALLS["debounce"]["unique_opts"], ["debounced"]),
+    ],
+)
+async def test_previews_warn_once_that_older_arguments_can_run_last(
+    conn, world, runner, unique_opts, ties
+):
+    await call(conn, "debounce", 1, unique_opts=unique_opts)
+    done = await operate(conn, runner, "cancel", {}, WORK)
+    await call(conn, "debounce", 2, unique_opts=unique_opts)
+    await world.promote(await world.now(later_s=600))
+    assert await world.finish(await world.claim())
+    retry = await preview(conn, "retry", {"state": "cancelled"}, {})
+    for seen in (await preview_undo(conn, done["id"]), retry):
+        assert [one["tie"] for one in seen["consequences"] if "older" in one["text"]] == ties
+    restored = await undone(conn, runner, done)
+    assert await left(conn) == [1]
+    assert "older" not in str((await preview_undo(conn, restored["id"]))["warnings"])

@@ -158,10 +158,16 @@ _KEPT_ENDS: Final = Case(
     hint=_IS_KEPT,
     has_search=False,
 )
+_IF_STALE: Final = (
+    "If a later call has run since, the older arguments will run after the newer ones."
+)
 _STALE_CALL: Final = Case(
-    "This includes {jobs} of debounced calls. If a later call has run since, the older arguments "
-    "will run after the newer ones.",
-    f"{ENDED} AND $tie",
+    "This includes {jobs} of debounced calls. " + _IF_STALE, f"{ENDED} AND $tie"
+)
+_STALE_UNIQUE_CALL: Final = Case(
+    "This includes {jobs} whose unique key doesn't cover all arguments. " + _IF_STALE,
+    # The flag 2 stands for a key of all arguments, and 32 for a debounce.
+    f"{ENDED} AND get_byte((awa.stored_keys(j.id)).unique_key, 1) & (2 | 32) = 0",
 )
 _KEY_AFTER: Final = (
     "awa.wanted_key(j.id, j.state, j.queue, j.kind, j.args, n.state, n.queue, n.kind, n.args)"
@@ -449,7 +455,8 @@ TABLE: Final[dict[str, Row]] = {
     },
     "unique": {
         MERGES: (_differs("unique_key", "unique key"),),
-        RERUNS | RESTORES | EDITS | MOVES: (_CONFLICT, _CONFLICT_FROM_STEP),
+        RERUNS | RESTORES: (_CONFLICT, _CONFLICT_FROM_STEP, _STALE_UNIQUE_CALL),
+        EDITS | MOVES: (_CONFLICT, _CONFLICT_FROM_STEP),
         STOPS | DELETES | TIMES: CARRIES,
     },
     "limited": {
