@@ -49,11 +49,6 @@ class Predicate:
             "index" if any(field.cost == "index" for field in self.conditions.values()) else "scan"
         )
 
-    @property
-    def asks_for_places_only(self) -> bool:
-        """Return whether the place of a job is enough to evaluate the filter, without its row."""
-        return self.conditions.keys() <= PLACE_FIELDS
-
 
 # The place of a job is enough to evaluate these, without its row.
 PLACE_FIELDS: Final = frozenset({"ids", "queue", "queues", "priority", "state", "states"})
