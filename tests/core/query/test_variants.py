@@ -98,23 +98,3 @@ async def test_interfaces_say_that_there_are_too_many_variants(world, awa, conso
     assert UNLISTED in whole_cause["warnings"][0]
     assert f"2 jobs: {UNLISTED}" in (await asyncio.to_thread(awa, "job", "causes")).out
     assert (await console.get("/")).says(f"2 jobs: {UNLISTED}")
-
-
-async def test_variant_selects_no_job_by_an_earlier_attempt(world, awa, client):
-    (changed,) = await fail(world, 1, "HTTP 503 from the bank", "retried")
-    await world.promote(await world.now(later_s=3600))
-    error = {"kind": "OSError", "error": "HTTP 404 from the bank"}
-    await world.finish(await world.claim(), "failed", error=error)
-    unchanged = await fail(world, 2, "HTTP 503 from the bank", "failed")
-    assert [preview["total_matched"] for preview in await previewed(awa)] == [2, 1]
-
-    async def found(search):
-        return sorted(job.id for job in await client.list_jobs(search))
-
-    (cause,) = await client.count_jobs(by="cause")
-    assert await found(f"cause:{cause['value']} error:503") == unchanged
-    assert await found("error:503") == [changed, *unchanged]
-    in_rules = """SELECT array_agg(id ORDER BY id) FROM awa.jobs
-                   WHERE awa.errors_verdict(errors, '503', %s, NULL, NULL)"""
-    assert await world.fetch(in_rules, cause["value"]) == (unchanged,)
-    assert await world.fetch(in_rules, None) == ([changed, *unchanged],)

@@ -256,7 +256,6 @@ class JobFilter(BaseModel):
         attempt_gte: The job has had at least this many attempts.
         attempt_lt: The job has had fewer than this many attempts.
         error_contains: One of the job's errors, written as "Type: message", contains this text.
-            With `error_fingerprint`, it must be the last error.
         error_fingerprint: The job's last error has this fingerprint, which similar errors share.
         dlq_reason: The job became a dead letter for this reason.
         dlq_at_gte: The job became a dead letter at or after this time.

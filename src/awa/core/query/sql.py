@@ -74,9 +74,6 @@ ERRORED_FIELDS: Final = frozenset({"errored_at_gte", "errored_at_lt"})
 _ERRORED_BETWEEN: Final = HAS_ERROR_AT.format(
     "<@ tstzrange(%(f_errored_at_gte)s, %(f_errored_at_lt)s)"
 )
-_IN_LAST_ERROR: Final = (
-    "strpos(concat_ws(': ', j.errors -> -1 ->> 'kind', j.errors -> -1 ->> 'error'), $value) > 0"
-)
 # A look-up for each job is slow in the ring, so lists, counts and scans collect the ids once.
 _WITH_KEY: Final = (
     "j.id <@ (SELECT range_agg(int8range(j.job_id, j.job_id + 1))"
@@ -215,8 +212,6 @@ def _conditions(
             continue
         field = FIELDS[name]
         text = sql_of(name)
-        if name == "error_contains" and "error_fingerprint" in fields:  # a variant of the cause
-            text = _IN_LAST_ERROR
         if name == "args_in":
             text = IN_LIST.format(ARG_KEY) if "list" in value else text
             params["f_args_in_path"] = value["path"]

@@ -107,7 +107,7 @@ BEGIN
         AND (p_needle IS NULL OR EXISTS (
                  SELECT FROM jsonb_array_elements(p_errors) failure
                   WHERE strpos(concat_ws(': ', failure ->> 'kind', failure ->> 'error'), p_needle)
-                            > 0 AND (p_fingerprint IS NULL OR failure = p_errors -> -1)))
+                            > 0))
         AND (p_fingerprint IS NULL OR awa.error_fingerprint(p_errors -> -1) = p_fingerprint)
         AND (num_nonnulls(p_from, p_until) = 0
              OR tstzrange(p_from, p_until) @> (p_errors -> -1 ->> 'at')::timestamptz)) IS TRUE;
