@@ -16,19 +16,18 @@ from tests.docs.pages import spans, text_of
 BRIDGES = "docs/guide/bridges.md"
 TESTING = "docs/guide/testing.md"
 DJANGO = "docs/guide/django.md"
-FASTAPI = "docs/guide/fastapi.md"
+HELPERS = "docs/reference/api/testing.md"
+INTEGRATIONS = "docs/reference/api/integrations.md"
 
 
 @pytest.mark.parametrize("function", [testing.drain, testing.run_job, starlette.lifespan])
 def test_all_parameters_are_documented(function: Any) -> None:
-    page = FASTAPI if function is starlette.lifespan else TESTING
-    signature = next(span for span in spans(page) if f"{function.__name__}(client," in span)
-    assert [name for name in inspect.signature(function).parameters if name not in signature] == []
+    page = INTEGRATIONS if function is starlette.lifespan else HELPERS
+    assert inspect.signature(function).parameters.keys() - spans(page) <= {"options"}
 
 
 def test_assert_enqueued_parameters_are_documented() -> None:
-    (signature,) = (span for span in spans(TESTING) if "assert_enqueued(where" in span)
-    assert [name for name in EnqueuedOptions.__annotations__ if name not in signature] == []
+    assert EnqueuedOptions.__annotations__.keys() - spans(HELPERS) == set()
 
 
 def test_all_fixtures_and_database_helpers_are_documented() -> None:

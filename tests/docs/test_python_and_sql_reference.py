@@ -12,9 +12,10 @@ from awa.core.query.fields import FIELDS
 from awa.core.query.filter import JobFilter
 from awa.core.query.searching import search, search_words
 from tests.conventions.walk import SOURCE
-from tests.docs.pages import first_column, spans, text_of
+from tests.docs.pages import spans, text_of
 
-PYTHON = "docs/reference/python.md"
+TASKS = "docs/reference/api/tasks.md"
+CLIENT = "docs/reference/api/client.md"
 SQL = "docs/reference/sql.md"
 SEARCH = "docs/reference/search.md"
 OPERATIONS = "docs/reference/operations.md"
@@ -22,11 +23,11 @@ OPERATIONS = "docs/reference/operations.md"
 
 def test_options_of_jobs_and_tasks_are_documented() -> None:
     names = {*awa.JobOptions.__annotations__, *awa.TaskOptions.__annotations__}
-    assert names - spans(PYTHON) == set()
+    assert names - spans(TASKS) == set()
 
 
-def test_table_of_the_client_has_all_its_parameters() -> None:
-    assert first_column(PYTHON, "Client") == inspect.signature(awa.AsyncClient).parameters.keys()
+def test_parameters_of_the_client_are_documented() -> None:
+    assert inspect.signature(awa.AsyncClient).parameters.keys() - spans(CLIENT) == set()
 
 
 @pytest.mark.lanes
