@@ -24,7 +24,7 @@ from tests.batch.kit import (
     value,
 )
 from tests.conftest import Connect
-from tests.fixtures.engine import World
+from tests.fixtures.engine import World, cancel_waiting
 
 
 async def scanned(
@@ -71,7 +71,7 @@ async def test_jobs_cancelled_after_the_scan_are_skipped(conn: Conn, runner: Run
     later = await add_scheduled(conn, 3)
     operation = await scanned(conn, runner, {"kind": "work"})
     async with conn.transaction():
-        await engine.cancel_waiting(conn, await engine.lock_waiting(conn, [ready[0], later[0]]))
+        await cancel_waiting(conn, await engine.lock_waiting(conn, [ready[0], later[0]]))
     assert await ended(conn, runner, operation) == {
         "processed": {"changed": 4},
         "skipped": {"cancelled": 2},

@@ -27,6 +27,7 @@ from tests.batch.kit import (
     value,
 )
 from tests.conftest import Connect
+from tests.fixtures.engine import cancel_waiting
 
 Action = Callable[[], Awaitable[object]]
 
@@ -267,7 +268,7 @@ async def test_pending_jobs_are_read_once_unless_an_older_leader_has_begun_the_s
     operation_id = await begin(conn, {"kind": "work"})
     if is_taken_over:  # that leader has walked from the cursor to the fifth job, which has left
         async with conn.transaction():
-            await engine.cancel_waiting(conn, await engine.lock_waiting(conn, ids[4:5]))
+            await cancel_waiting(conn, await engine.lock_waiting(conn, ids[4:5]))
         position = f"jsonb_build_object('phase', 'window', 'lane', 1, 'seq', {ids[4]})"
         await conn.execute(f"UPDATE awa.batch_operations SET cursor = cursor || {position}")
     listed, walked = await walk(conn, operation_id, size=2)
@@ -280,7 +281,7 @@ async def test_scan_skips_jobs_that_were_cancelled_or_moved_away_before(
 ) -> None:
     ids = await add_jobs(conn, 9, queue="a")
     async with conn.transaction():
-        await engine.cancel_waiting(conn, await engine.lock_waiting(conn, ids[:3]))
+        await cancel_waiting(conn, await engine.lock_waiting(conn, ids[:3]))
     await move(conn, ids[3:6], "b")()
     listed, _ = await walk(conn, await begin(conn, {"queue": "a"}), size=2)
     assert listed == ids[6:]

@@ -22,7 +22,7 @@ from tests.batch.kit import (
     promote,
     run_to_end,
 )
-from tests.fixtures.engine import World
+from tests.fixtures.engine import World, cancel_waiting
 from tests.fixtures.refusals import details
 
 TO = {"queue": "esc"}
@@ -107,7 +107,7 @@ async def test_undo_with_fewer_jobs_than_planned_is_accepted(conn: Conn, runner:
     moved = await operate(conn, runner, "move_queue", TO, {"kind": "work"})
     seen = await preview_undo(conn, moved["id"])
     async with conn.transaction():
-        await engine.cancel_waiting(conn, await engine.lock_waiting(conn, ids[:1]))
+        await cancel_waiting(conn, await engine.lock_waiting(conn, ids[:1]))
     again = await preview_undo(conn, moved["id"])
     assert again["total_matched"] == 4
     assert (await undo(conn, moved["id"], plan_token=seen["plan_token"]))["state"] == "pending"

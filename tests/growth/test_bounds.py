@@ -8,7 +8,7 @@ from awa.core.engine.maintaining import maintenance_tasks
 from awa.monitoring import api as monitoring
 from awa.monitoring.figures import finished
 from tests.fixtures.api import local_app
-from tests.fixtures.engine import World
+from tests.fixtures.engine import World, age_lanes
 from tests.fixtures.maintenance_tasks import maintenance_task
 
 DAY_S = 86_400
@@ -41,7 +41,7 @@ async def test_used_lanes_are_the_given_ones_that_have_rows(world):
 async def test_aged_lane_gets_its_priority_back_after_its_last_row_is_gone(world):
     await world.fetch("SELECT awa.lane_for('former', 3, 0)")
     await world.conn.execute("UPDATE awa.lanes SET effective_priority = 1")
-    assert await maintenance_tasks.age_lanes(world.conn, step_s=60) == 1
+    assert await age_lanes(world.conn, step_s=60) == 1
     assert await world.fetch("SELECT effective_priority FROM awa.lanes") == (3,)
 
 

@@ -125,7 +125,7 @@ async def test_polling_ends_with_the_last_client(database_url: str) -> None:
             await next_named(events, "progress")
         live: WatchRegistry = app.state.served.live
         async with asyncio.timeout(60):
-            while live.streams or live.watched:
+            while live.streams or live._watches:
                 await client.get("/healthz")  # a round trip through the server's event loop
 
 

@@ -30,7 +30,7 @@ from awa.core.engine.working import runtimes
 from awa.core.engine.working.claim import ClaimedJob, claim
 from awa.core.engine.working.finish import Ending, finish
 from awa.core.errors import AwaError
-from tests.fixtures.engine import moved, new_job
+from tests.fixtures.engine import cancel_waiting, moved, new_job
 
 QUEUES = ("alpha", "beta", "gamma")
 STALLED_S = 60.0
@@ -248,7 +248,7 @@ async def _cancel(totals: Totals, number: int) -> None:
     while totals.should_continue:
         some = _some(totals, 3)
         async with conn.transaction():
-            waiting = await engine.cancel_waiting(conn, await engine.lock_waiting(conn, some))
+            waiting = await cancel_waiting(conn, await engine.lock_waiting(conn, some))
         running = await engine.cancel_running(conn, [id_ for id_ in some if id_ not in waiting])
         totals.counts["cancelled waiting"] += len(waiting)
         totals.counts["cancelled running"] += len(running)

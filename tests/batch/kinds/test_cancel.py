@@ -17,7 +17,7 @@ from tests.batch.kit import (
     rows,
     undone,
 )
-from tests.fixtures.engine import World
+from tests.fixtures.engine import World, cancel_waiting
 
 WORK = {"kind": "work"}
 
@@ -96,7 +96,7 @@ async def test_undo_of_a_cancel_skips_a_job_that_was_cancelled_again(
     done = await operate(conn, runner, "cancel", {}, WORK)
     await engine.retry_jobs(conn, [job])
     async with conn.transaction():
-        await engine.cancel_waiting(conn, await engine.lock_waiting(conn, [job]))
+        await cancel_waiting(conn, await engine.lock_waiting(conn, [job]))
     assert (await undone(conn, runner, done))["totals"] == {"skipped": {"cancelled": 1}}
 
 

@@ -15,6 +15,7 @@ from tests.concurrency.model.reference import DEFERRED, LOCKABLE, QUEUES, Sessio
 from tests.concurrency.model.rules_of_callbacks import CallbackRules
 from tests.concurrency.model.rules_of_workers import numbers
 from tests.conftest import STORAGE
+from tests.fixtures.engine import age_lanes
 
 picks_ = st.lists(st.integers(0, 12), min_size=1, max_size=6)
 COMPLETED_IN = (
@@ -281,4 +282,4 @@ class OperatorRules(CallbackRules):
 
     async def _age(self, waited_s: float) -> None:
         now = await self.operator.now(later_s=waited_s)
-        await maintenance_tasks.age_lanes(self.operator.conn, step_s=60.0, now=now)
+        await age_lanes(self.operator.conn, step_s=60.0, now=now)

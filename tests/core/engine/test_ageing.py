@@ -4,9 +4,9 @@ from datetime import timedelta
 
 import pytest
 
-from awa.core.engine.maintaining.maintenance_tasks import age_lanes, maintenance_tasks
+from awa.core.engine.maintaining.maintenance_tasks import maintenance_tasks
 from awa.core.settings import Settings
-from tests.fixtures.engine import World
+from tests.fixtures.engine import World, age_lanes
 
 STEP_S = 60.0
 

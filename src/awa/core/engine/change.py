@@ -1,6 +1,6 @@
 """Change waiting jobs, cancel running ones, and retry ended ones, in sets.
 
-Call `lock_waiting` first, then `relocate` or `cancel_waiting` in the same transaction.
+Call `lock_waiting` first, then `relocate` or `reschedule` in the same transaction.
 """
 
 from collections.abc import Mapping, Sequence
@@ -84,14 +84,6 @@ async def reschedule(
     """Give locked jobs another due time."""
     rows = await run.tuples(conn, "engine/reschedule", _positions(locked) | {"run_at": run_at})
     return [Relocated(*row) for row in rows]
-
-
-async def cancel_waiting(
-    conn: Connection, locked: Sequence[Waiting], *, reason: str | None = None
-) -> list[int]:
-    """Cancel locked jobs. Returns their ids."""
-    params = _positions(locked) | {"reason": reason}
-    return [row[0] for row in await run.tuples(conn, "awa.cancel_waiting", params)]
 
 
 async def lock_one(conn: Connection, job_id: int) -> Position | None:

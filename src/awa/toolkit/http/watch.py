@@ -104,11 +104,6 @@ class WatchRegistry:
         self._closed = False
         self._watches: dict[Hashable, Watch[Any]] = {}
 
-    @property
-    def watched(self) -> int:
-        """The number of watched topics."""
-        return len(self._watches)
-
     @asynccontextmanager
     async def watching[S](self, topic: Topic[S], actor: str) -> AsyncIterator[Watch[S]]:
         """Watch a topic together with other clients. Raises TooMany beyond `streams_max`."""
