@@ -22,7 +22,6 @@ from awa.batch.request.records import held_jobs, parts, read
 from awa.batch.request.records.arguments import shown_sample
 from awa.batch.request.records.later_outcomes import Since, since
 from awa.batch.request.records.parts import (
-    grouped,
     operation_of,
     outage_hint,
     parts_of,
@@ -40,6 +39,7 @@ from awa.batch.submit.submit import FleetSubmission
 from awa.batch.submit.undo import preview_restored, search_of, undo_submission
 from awa.core.checks import JOB_ID_MAX, PAGE_DEFAULT_ROWS
 from awa.core.db import run
+from awa.core.db.reading import grouped
 from awa.core.db.run import Connection, Row
 from awa.core.engine.working import runtimes
 from awa.core.errors import Conflict, DatabaseError, NotFound
@@ -246,11 +246,12 @@ async def fates(target: Target, operation: Operation, unretried: str = "failed")
     results = list(
         (await each(databases, lambda conn: since(conn, operation["id"], unretried))).values()
     )
+    by_fingerprint = grouped((cause for part in results for cause in part.causes), "fingerprint")
     causes = [
         same[0]
         | {"jobs": formatting.total(cause["jobs"] for cause in same)}
         | {"messages": [message for cause in same for message in cause["messages"]]}
-        for same in grouped((cause for part in results for cause in part.causes), "fingerprint")
+        for same in by_fingerprint.values()
     ]
     return Since(
         formatting.totals_by_key(part.jobs for part in results),

@@ -3,6 +3,7 @@ ValidationError.
 """
 
 from collections.abc import Iterable, Mapping
+from datetime import timedelta
 from enum import StrEnum
 from typing import Final, Protocol
 
@@ -123,6 +124,19 @@ def check_whole_number(value: object, field: str, lowest: int, highest: int) -> 
     if not lowest <= value <= highest:
         raise invalid_field(field, f"must be between {lowest} and {highest}, got {value}")
     return value
+
+
+def check_duration(value: object, field: str, longest_s: int, expected: str) -> float:
+    """Check a positive number of seconds or timedelta, and return the seconds.
+
+    The error for another type names the `expected` ones.
+    """
+    seconds = value.total_seconds() if isinstance(value, timedelta) else value
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float):
+        raise invalid_field(field, f"expected {expected}, got {value!r}")
+    if not 0 < seconds <= longest_s:
+        raise invalid_field(field, f"must be above 0 and at most {longest_s} s, got {seconds}")
+    return float(seconds)
 
 
 def check_member[E: StrEnum](value: object, field: str, choices: type[E]) -> E:

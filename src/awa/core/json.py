@@ -224,6 +224,14 @@ def with_long_integers(parsed: Any) -> Any:
     return parsed
 
 
+def dumps_parsed(parsed: Any) -> bytes:
+    """Write parsed JSON, including the long integers that `jsonb` returns for large floats."""
+    try:
+        return orjson.dumps(parsed)
+    except orjson.JSONEncodeError:
+        return orjson.dumps(with_long_integers(parsed))
+
+
 def _as_fragments(value: Any) -> Any:
     if isinstance(value, dict):
         return {key: _as_fragments(item) for key, item in value.items()}

@@ -23,6 +23,7 @@ from awa.core.checks import (
     QUEUE_DEFAULT,
     check_concurrency_key,
     check_concurrency_limit,
+    check_duration,
     check_kind,
     check_max_attempts,
     check_ordering_key,
@@ -285,24 +286,14 @@ def check_expires(expires: object, *, field: str = "expires") -> float | datetim
         expires = span
     if isinstance(expires, datetime | str):
         return check_run_at(expires, field=field)
-    seconds = expires.total_seconds() if isinstance(expires, timedelta) else expires
-    if isinstance(seconds, bool) or not isinstance(seconds, int | float):
-        raise invalid_field(field, f"expected seconds, a timedelta or a time, got {expires!r}")
-    if not 0 < seconds <= EXPIRES_MAX_S:
-        raise invalid_field(field, f"must be above 0 and at most {EXPIRES_MAX_S} s, got {seconds}")
-    return float(seconds)
+    return check_duration(expires, field, EXPIRES_MAX_S, "seconds, a timedelta or a time")
 
 
 def check_time_limit(timeout: object, *, field: str = "timeout") -> float:
     """Return the seconds that an attempt may take. Accepts text, such as 90 or 10m."""
-    seconds = timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
-    if isinstance(seconds, str):
-        seconds = typed_seconds(seconds)
-    if isinstance(seconds, bool) or not isinstance(seconds, int | float):
-        raise invalid_field(field, f"expected seconds or a duration, got {timeout!r}")
-    if not 0 < seconds <= TIMEOUT_MAX_S:
-        raise invalid_field(field, f"must be above 0 and at most {TIMEOUT_MAX_S} s, got {seconds}")
-    return float(seconds)
+    if isinstance(timeout, str) and (span := typed_seconds(timeout)) is not None:
+        timeout = span
+    return check_duration(timeout, field, TIMEOUT_MAX_S, "seconds or a duration")
 
 
 def check_task_timeout(timeout: object, *, field: str = "task_timeout") -> float | None:

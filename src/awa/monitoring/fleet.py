@@ -2,11 +2,12 @@
 
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
 from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.migrate import check_schema
+from awa.core.db.reading import grouped
 from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError
 from awa.core.fleet import controls, leaving
@@ -252,9 +253,7 @@ def _unreachable(name: str, reason: str) -> Finding:
 
 def _series(parts: Sequence[Row]) -> list[Row]:
     """Add up the rates of each minute. Percentiles can't be added."""
-    minutes: dict[Any, list[Row]] = {}
-    for minute in (minute for part in parts for minute in part["series"]):
-        minutes.setdefault(minute["at"], []).append(minute)
+    minutes = grouped((minute for part in parts for minute in part["series"]), "at")
     return [
         {"at": at}
         | {

@@ -7,7 +7,7 @@ from urllib.parse import quote, unquote
 from fastapi import Request, Response
 
 from awa.batch.pages.form import OperationForm
-from awa.toolkit.console.context import database_url
+from awa.toolkit.console.render import set_cookie
 
 COOKIE: Final = "awa_list"
 KEPT_S: Final = 3_600
@@ -16,15 +16,8 @@ COOKIE_MAX_CHARS: Final = 3_000
 
 def remember(request: Request, response: Response, term: str, sentence: str) -> None:
     """Store what was read for a term of a search. The sentence has no values."""
-    response.set_cookie(
-        COOKIE,
-        f"{_digest(term)}.{quote(sentence, safe='')}"[:COOKIE_MAX_CHARS],
-        max_age=KEPT_S,
-        path=database_url(request, None, "/"),
-        secure=request.url.scheme == "https",
-        httponly=True,
-        samesite="lax",
-    )
+    value = f"{_digest(term)}.{quote(sentence, safe='')}"[:COOKIE_MAX_CHARS]
+    set_cookie(request, response, COOKIE, value, KEPT_S)
 
 
 def sentence(request: Request, operation: OperationForm) -> str:

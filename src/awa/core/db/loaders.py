@@ -7,7 +7,6 @@ result unreadable, so it is replaced by something similar and marked as `Inexact
 import json
 from typing import Any, Final
 
-import orjson
 import psycopg
 from psycopg.types.json import set_json_dumps, set_json_loads
 from psycopg.types.string import TextBinaryLoader, TextLoader
@@ -32,19 +31,11 @@ class InexactObject(Inexact, dict[str, Any]):
 def register_loaders(conn: psycopg.AsyncConnection[Any]) -> None:
     """Read JSON and text of this connection with the functions below."""
     set_json_loads(load_json, conn)
-    set_json_dumps(_dump_json, conn)
+    set_json_dumps(core.dumps_parsed, conn)
     if conn.info.parameter_status("server_encoding") == "SQL_ASCII":  # stores any bytes
         for name in _TEXT_TYPES:
             conn.adapters.register_loader(name, _TextLoader)
             conn.adapters.register_loader(name, _TextBinaryLoader)
-
-
-def _dump_json(value: Any) -> bytes:
-    """Write JSON, including the long integers that `load_json` returns for floats in `jsonb`."""
-    try:
-        return orjson.dumps(value)
-    except orjson.JSONEncodeError:
-        return orjson.dumps(core.with_long_integers(value))
 
 
 def load_json(text: str | bytes) -> Any:

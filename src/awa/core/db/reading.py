@@ -1,6 +1,6 @@
 """Read several things in one round trip, with a time limit."""
 
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from datetime import datetime
@@ -52,6 +52,14 @@ def only(rows: list[Row]) -> Row:
     """Return the only row."""
     (row,) = rows
     return row
+
+
+def grouped(rows: Iterable[Row], column: str) -> dict[Any, list[Row]]:
+    """Return the rows by their value in a column."""
+    groups: dict[Any, list[Row]] = {}
+    for row in rows:
+        groups.setdefault(row[column], []).append(row)
+    return groups
 
 
 STATEMENT_CANCELLED: Final = "57014"

@@ -155,6 +155,11 @@ def only(databases: Databases, names: Collection[str]) -> Databases:
     return {name: borrow for name, borrow in databases.items() if name in names}
 
 
+def all_but(target: Target, names: Collection[str]) -> Databases:
+    """Return the databases that don't have these names."""
+    return {name: borrow for name, borrow in as_databases(target).items() if name not in names}
+
+
 @asynccontextmanager
 async def borrowed(target: Target) -> AsyncIterator[Databases]:
     """Yield the databases for several steps. A single database lends one connection for all."""

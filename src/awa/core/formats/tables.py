@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import orjson
 
-from awa.core.json import with_long_integers
+from awa.core.json import dumps_parsed
 
 # A spreadsheet that splits at another separator than the comma ignores our quotes, so its cells can
 # begin inside ours. Apostrophes count as padding, so that `unprotected` restores each text.
@@ -80,15 +80,8 @@ def _column(values: list[Any]) -> Iterable[object]:
 
 
 def _ndjson_rows(rows: Rows, names: Sequence[str]) -> bytes:
-    lines = [_json({name: row[name] for name in names}) for row in rows]
+    lines = [dumps_parsed({name: row[name] for name in names}) for row in rows]
     return b"".join(line + b"\n" for line in lines)
-
-
-def _json(value: object) -> bytes:
-    try:
-        return orjson.dumps(value)
-    except orjson.JSONEncodeError:
-        return orjson.dumps(with_long_integers(value))
 
 
 def _csv(lines: Iterable[Iterable[object]]) -> bytes:
@@ -102,7 +95,7 @@ def _cell(value: object) -> object:
         return _UNPROTECTED.sub("'", value)
     if isinstance(value, (dict, list, orjson.Fragment)):
         # These separators occur only in strings, where an escape keeps the value.
-        text = _json(value).decode()
+        text = dumps_parsed(value).decode()
         return _SEPARATOR_IN_JSON.sub(_escaped, text) if ";" in text or "|" in text else text
     return value.isoformat() if isinstance(value, datetime) else value
 

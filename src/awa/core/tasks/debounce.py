@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from awa.core.arguments.signature import Signature
 from awa.core.arguments.wrappers import wrapping
-from awa.core.checks import check_concurrency_key
+from awa.core.checks import check_concurrency_key, check_duration
 from awa.core.errors import ValidationError, invalid_field, suggestion
 from awa.core.tasks.concurrency import Concurrency, KeyOf, check_key_of, filled
 
@@ -157,9 +157,4 @@ def _times(debounce: Debounce) -> dict[str, float | None]:
 
 
 def _seconds(duration: object, field: str) -> float:
-    seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
-    if isinstance(seconds, bool) or not isinstance(seconds, int | float):
-        raise invalid_field(field, f"expected seconds or a timedelta, got {duration!r}")
-    if not 0 < seconds <= WAIT_MAX_S:
-        raise invalid_field(field, f"must be above 0 and at most {WAIT_MAX_S} s, got {seconds}")
-    return float(seconds)
+    return check_duration(duration, field, WAIT_MAX_S, "seconds or a timedelta")

@@ -14,7 +14,7 @@ from weakref import WeakSet
 from awa.core.arguments.payload import check_args_type, encode, kind_of, late_decoder
 from awa.core.arguments.signature import Signature, read_stored
 from awa.core.arguments.wrappers import layers
-from awa.core.checks import QUEUE_DEFAULT, check_kind
+from awa.core.checks import QUEUE_DEFAULT, check_duration, check_kind
 from awa.core.errors import Conflict, UnknownJobKind, invalid_field, nearest, suggestion
 from awa.core.job import Job
 from awa.core.json import plain_value
@@ -434,12 +434,7 @@ def _is_unscoped(scope: object) -> bool:
 def _keep_seconds(keep: object) -> float | None:
     if keep is None:
         return None
-    seconds = keep.total_seconds() if isinstance(keep, timedelta) else keep
-    if isinstance(seconds, bool) or not isinstance(seconds, int | float):
-        raise invalid_field("keep", f"expected a timedelta or seconds, got {keep!r}")
-    if not 0 < seconds <= KEEP_MAX_S:
-        raise invalid_field("keep", f"must be above 0 and at most {KEEP_MAX_S} s, got {seconds}")
-    return float(seconds)
+    return check_duration(keep, "keep", KEEP_MAX_S, "a timedelta or seconds")
 
 
 def _aliases(options: TaskOptions[Any]) -> list[str]:

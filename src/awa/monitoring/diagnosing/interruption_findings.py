@@ -1,11 +1,10 @@
 """Findings about jobs that never finish, because each deploy interrupts them."""
 
-from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any, Final
 
 from awa.core.command import Command
-from awa.core.db.reading import Query
+from awa.core.db.reading import Query, grouped
 from awa.core.db.run import Row
 from awa.core.query.searching.search_words import word
 from awa.core.units.formatting import quantity
@@ -39,9 +38,7 @@ def query() -> Query[Any]:
 
 def about_interruptions(found: list[Row]) -> Iterator[Finding]:
     """Report each kind with such jobs. They are sorted by their interruptions."""
-    by_kind: defaultdict[str, list[Row]] = defaultdict(list)
-    for job in found:
-        by_kind[job["kind"]].append(job)
+    by_kind = grouped(found, "kind")
     return (_about_kind(kind, jobs) for kind, jobs in by_kind.items())
 
 

@@ -1,7 +1,6 @@
 """Findings about queues and kinds: which jobs are delayed, and why."""
 
 import json
-from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from datetime import datetime
 from functools import partial
@@ -11,6 +10,7 @@ from awa import queues
 from awa.core.checks import QUEUE_DEFAULT
 from awa.core.command import Command
 from awa.core.db import run
+from awa.core.db.reading import grouped
 from awa.core.db.run import Connection, Row
 from awa.core.query.searching.filter_arguments import bulk_command
 from awa.core.query.searching.search_text import write
@@ -289,9 +289,7 @@ def _waiting_in(rows: list[Row]) -> Row:
 
 def _returned(returned: list[Row], now: datetime) -> str:
     """Describe the jobs of one kind. A queue has two rows if only some of its jobs are due."""
-    by_queue: dict[str, list[Row]] = defaultdict(list)
-    for row in returned:
-        by_queue[row["queue"]].append(row)
+    by_queue = grouped(returned, "queue")
     parts = []
     for queue, rows in by_queue.items():
         place = f"of kind {rows[0]['kind']} in {queue}"

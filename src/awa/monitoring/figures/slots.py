@@ -5,12 +5,11 @@ are capped first by the limit rules that cover them, and then by the queue's own
 """
 
 import math
-from collections import defaultdict
 from collections.abc import Mapping
 from typing import Any, Final
 
 from awa import queues
-from awa.core.db.reading import Query
+from awa.core.db.reading import Query, grouped
 from awa.core.db.run import Row
 from awa.core.engine.observing import statistics
 
@@ -34,9 +33,7 @@ def usable(backlogs: Mapping[str, queues.Backlog], facts: Mapping[str, Any]) -> 
     busy = {row["queue"]: row["jobs"] for row in facts["busy"]}
     limits = {row["queue"]: row for row in facts["limits"]}
     run_ms = {row["name"]: statistics.percentile_ms(row["run"], 0.95) for row in facts["waits"]}
-    limited = defaultdict(list)
-    for row in facts["limited"]:
-        limited[row["queue"]].append(row)
+    limited = grouped(facts["limited"], "queue")
     slots = {}
     for name in {*backlogs, *busy}:
         backlog = backlogs.get(name, queues.Backlog())
@@ -45,7 +42,7 @@ def usable(backlogs: Mapping[str, queues.Backlog], facts: Mapping[str, Any]) -> 
         in_lanes = max(
             0, backlog.total.jobs - backlog.held.jobs - backlog.parked.jobs - backlog.turns
         )
-        ready = _within_rules(in_lanes, limited[name], run_ms.get(name)) + backlog.turns
+        ready = _within_rules(in_lanes, limited.get(name, []), run_ms.get(name)) + backlog.turns
         if limit := limits.get(name):
             ready = 0 if limit["paused"] else min(ready, _room(limit, running, run_ms.get(name)))
         slots[name] = running + ready

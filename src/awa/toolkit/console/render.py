@@ -43,10 +43,15 @@ COOKIE_MAX_BYTES: Final = 3_000
 
 def set_notice(request: Request, response: Response, text: str) -> None:
     """Set the notice for the next page: a confirmation, which may be empty, and warning lines."""
+    set_cookie(request, response, COOKIE, _cookie_value(text), KEPT_S)
+
+
+def set_cookie(request: Request, response: Response, name: str, value: str, kept_s: int) -> None:
+    """Set a cookie for all pages of the console, which scripts can't read."""
     response.set_cookie(
-        COOKIE,
-        _cookie_value(text),
-        max_age=KEPT_S,
+        name,
+        value,
+        max_age=kept_s,
         path=database_url(request, None, "/"),
         secure=request.url.scheme == "https",
         httponly=True,

@@ -6,7 +6,7 @@ from awa.batch.kinds.base import KINDS
 from awa.batch.preview.advice.part import Part
 from awa.batch.request import approval
 from awa.batch.rows import Preview
-from awa.core.fleet.gather import Gathered, as_databases
+from awa.core.fleet.gather import Gathered, all_but
 from awa.core.states import WAITING_STATES
 from awa.core.units.formatting import quantity
 from awa.core.warning_codes import Code, Coded, worst_first
@@ -49,9 +49,7 @@ def _would_hold(summary: Preview) -> bool:
 async def policy_reason(target: Target, summary: Preview) -> str | None:
     """Return why the policy requires an approval of a previewed operation, or None."""
     unreachable = summary.get("unreachable", ())
-    reachable = {
-        name: borrow for name, borrow in as_databases(target).items() if name not in unreachable
-    }
+    reachable = all_but(target, unreachable)
     descendants = summary["descendants"] or 0
     subject = approval.PolicySubject(
         summary["op_kind"], summary["filter"], summary["spec"], summary.get("undo_of")

@@ -11,6 +11,7 @@ from awa.batch.request.records.short_ids import short
 from awa.batch.request.records.undo_advice import Advice, Offer, UndoScope
 from awa.batch.rows import Operation
 from awa.core.db import run
+from awa.core.db.reading import grouped
 from awa.core.db.run import Row
 from awa.core.errors import NotFound
 from awa.core.fleet.gather import as_databases, gather
@@ -209,7 +210,7 @@ async def of(target: Target, operation: Operation) -> OperationChain:
     params = {"first": operation.get("first_operation") or operation["id"]}
     gathered = await gather(target, lambda _, conn: run.rows(conn, "records/chain", params))
     rows = [row for part in gathered.check().results.values() for row in part]
-    steps = map(_step, parts.grouped(rows, "id"))
+    steps = map(_step, grouped(rows, "id").values())
     return OperationChain(sorted(steps, key=lambda step: step.submitted_at))
 
 

@@ -15,6 +15,7 @@ from awa.batch.request import remains, trial
 from awa.batch.request.records import read, remaining
 from awa.batch.rows import Operation
 from awa.core.db import run
+from awa.core.db.reading import grouped
 from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError, Conflict, NotFound, invalid_field
 from awa.core.fleet.gather import Databases, Gathered, as_only, gather, is_fleet, is_member
@@ -89,7 +90,7 @@ def operation_of(
         undos = [undo for row in rows for undo in row["undos"]]
         operation["undos"] = [
             _combined(same) | {"without": sorted(unknown | _not_undone(parts, same[0]["id"]))}
-            for same in grouped(undos, "id")
+            for same in grouped(undos, "id").values()
         ]
         points = [point for row in rows for point in row["chunk_times"]]
         operation["chunk_times"] = sorted(points, key=lambda point: point["at_s"])
@@ -233,11 +234,3 @@ def total(rows: Iterable[Mapping[str, Any]], column: str) -> Any:
     if addends and isinstance(addends[0], dict):
         return {key: total(addends, key) for key in dict.fromkeys(chain(*addends))}
     return sum(addends) if addends else None
-
-
-def grouped(rows: Iterable[Row], column: str) -> list[list[Row]]:
-    """Return the rows in groups that have the same value in a column."""
-    groups: dict[Any, list[Row]] = {}
-    for row in rows:
-        groups.setdefault(row[column], []).append(row)
-    return list(groups.values())

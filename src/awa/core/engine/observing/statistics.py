@@ -7,7 +7,7 @@ from itertools import accumulate
 from math import ceil, floor, log2
 from typing import Any, Final
 
-from awa.core.db.reading import Query, only, run_query
+from awa.core.db.reading import Query, grouped, only, run_query
 from awa.core.db.run import Connection, Row
 from awa.core.units.formatting import milliseconds
 
@@ -159,9 +159,7 @@ def series(
     noted: Sequence[Row], now: datetime, *, minutes: int = SERIES_MINUTES
 ) -> list[dict[str, Any]]:
     """Return one row per minute, oldest first, with rates, or None without data."""
-    by_minute: dict[datetime, list[Row]] = {}
-    for row in noted:
-        by_minute.setdefault(row["minute"], []).append(row)
+    by_minute = grouped(noted, "minute")
     last = now.replace(second=0, microsecond=0)
     minute_starts = [last - timedelta(minutes=ago) for ago in range(minutes - 1, -1, -1)]
     return [_minute(at, by_minute.get(at, [])) for at in minute_starts]

@@ -2,14 +2,12 @@
 
 from typing import Final
 
-from awa.core.db import run
 from awa.core.db.reading import bounded
 from awa.core.db.run import Connection
 from awa.core.errors import TooSlow
+from awa.core.query.advising.exclusions import has_job
 from awa.core.query.filter import JobFilter
-from awa.core.query.finding.suspects import relation_for
 from awa.core.query.redaction.masking import hidden_from_filters
-from awa.core.query.sql import compile_filter
 
 CHECK_MAX_MS: Final = 2_000
 HINT: Final = (
@@ -29,14 +27,6 @@ async def are_missed(conn: Connection, job_filter: JobFilter) -> bool:
     meant = job_filter.model_copy(update={"args_contains": inside})
     try:
         async with bounded(conn, "checking the arguments", "try again", max_ms=CHECK_MAX_MS):
-            return not await _has_job(conn, job_filter) and await _has_job(conn, meant)
+            return not await has_job(conn, job_filter) and await has_job(conn, meant)
     except TooSlow:
         return False
-
-
-async def _has_job(conn: Connection, job_filter: JobFilter) -> bool:
-    predicate = compile_filter(job_filter)
-    statement = run.statement("advising/any_job").format(
-        jobs=relation_for(job_filter), filter=predicate.sql
-    )
-    return bool(await run.rows_of(conn, statement, predicate.params))

@@ -45,6 +45,15 @@ def has_any(job_filter: JobFilter) -> bool:
     return bool(job_filter.tags_none or job_filter.exclude) or job_filter.is_workflow is False
 
 
+async def has_job(conn: Connection, job_filter: JobFilter) -> bool:
+    """Return whether any job matches a filter."""
+    predicate = compile_filter(job_filter)
+    statement = run.statement("advising/any_job").format(
+        jobs=relation_for(job_filter), filter=predicate.sql
+    )
+    return bool(await run.rows_of(conn, statement, predicate.params))
+
+
 async def find(conn: Connection, job_filter: JobFilter) -> IneffectiveExclusions:
     """Look for jobs that match the rest of the filter, and that an exclusion leaves out."""
     if not has_any(job_filter):

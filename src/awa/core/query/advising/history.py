@@ -11,7 +11,7 @@ from awa.core.db import run
 from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Row
 from awa.core.errors import TooSlow
-from awa.core.fleet.gather import Databases, as_databases, gather
+from awa.core.fleet.gather import Databases, all_but, gather
 from awa.core.query.advising import remarks
 from awa.core.query.filter import TIMES, JobFilter
 from awa.core.query.finding.suspects import narrow
@@ -58,9 +58,7 @@ async def other_states(
     async def count(_: str, conn: Connection) -> dict[str, int]:
         return await exact_counts(conn, wider, max_ms=STATES_MAX_MS)
 
-    reachable = {
-        name: borrow for name, borrow in as_databases(target).items() if name not in without
-    }
+    reachable = all_but(target, without)
     try:
         parts = (await gather(reachable, count)).results.values()
     except TooSlow:
@@ -108,9 +106,7 @@ async def reach_of(
     states = _states(job_filter)
     if job_filter.is_empty() or job_filter.matches_nothing() or not states & TERMINAL_STATES:
         return Reach()
-    reachable = {
-        name: borrow for name, borrow in as_databases(target).items() if name not in without
-    }
+    reachable = all_but(target, without)
     gathered = await gather(reachable, lambda _, conn: run.rows(conn, "advising/history"))
     oldest = {name: [_oldest(row, states)] for name, (row,) in gathered.results.items()}
     retention = [_RETENTION] if JobState.COMPLETED in states else []
@@ -133,9 +129,7 @@ async def coverage(
         "since": max(filter(None, starts), default=None),
         "retention": "dlq" if is_dead else "failed",
     }
-    reachable = {
-        name: borrow for name, borrow in as_databases(target).items() if name not in without
-    }
+    reachable = all_but(target, without)
     gathered = await gather(reachable, lambda _, conn: run.rows(conn, "advising/coverage", params))
     rows = [row for part in gathered.results.values() for row in part]
     others = " and ".join(state for state in ("failed", "cancelled") if state in states)

@@ -17,14 +17,14 @@ from awa.core.db.run import Connection
 from awa.core.errors import TooSlow, ValidationError, invalid_field
 from awa.core.fleet.gather import Databases, gather
 from awa.core.query.access import refuse_hidden_fields
+from awa.core.query.advising.exclusions import has_job
 from awa.core.query.filter import JobFilter
-from awa.core.query.finding.suspects import narrow, relation_for
+from awa.core.query.finding.suspects import narrow
 from awa.core.query.paths import FIELD_OF_SOURCE
 from awa.core.query.redaction import copies
 from awa.core.query.redaction.logged import mask_for_logs
 from awa.core.query.redaction.stored_filters import masked_filter
 from awa.core.query.searching.search_text import write
-from awa.core.query.sql import compile_filter
 
 CHECK_MAX_MS: Final = 5_000
 SHOWN_MAX_CHARS: Final = 300
@@ -105,9 +105,9 @@ async def _similar_names(
     for name in typed:
         for row in await run.rows(conn, "advising/similar_names", params | {"name": name}):
             named = {noun: row["name"]}
-            if await _has_job(conn, job_filter.model_copy(update=named)):
+            if await has_job(conn, job_filter.model_copy(update=named)):
                 return {_Typo(noun, name, row["name"])}
-            if is_rule and not await _has_job(conn, JobFilter.parse(named)):
+            if is_rule and not await has_job(conn, JobFilter.parse(named)):
                 return {_Typo(noun, name, row["name"])}
     return set()
 
@@ -123,13 +123,6 @@ async def _similar_values(
     shown = await copies.suggestible(conn, rows)
     typos = (_Typo(noun, row["typed"], row["name"]) for row in rows)
     return {typo for typo in typos if typo.meant in shown or not _term(typo)}
-
-
-async def _has_job(conn: Connection, job_filter: JobFilter) -> bool:
-    predicate = compile_filter(job_filter)
-    jobs = relation_for(job_filter)
-    statement = run.statement("advising/any_job").format(jobs=jobs, filter=predicate.sql)
-    return bool(await run.rows_of(conn, statement, predicate.params))
 
 
 def _refusal(job_filter: JobFilter, typo: _Typo) -> ValidationError:

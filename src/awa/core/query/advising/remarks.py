@@ -16,7 +16,7 @@ from awa.core.db.errors import sqlstate
 from awa.core.db.reading import STATEMENT_CANCELLED, bounded
 from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError, NotFound, TooSlow, nearest, shortened
-from awa.core.fleet.gather import Databases, as_databases, gather
+from awa.core.fleet.gather import Databases, all_but, as_databases, gather
 from awa.core.logs import NAME, Log
 from awa.core.query.advising import all_queues, django_arguments, exclusions
 from awa.core.query.filter import JobFilter
@@ -146,8 +146,7 @@ async def check(
         )
 
     databases = as_databases(target)
-    reachable = {name: borrow for name, borrow in databases.items() if name not in without}
-    findings = (await gather(reachable, find)).results
+    findings = (await gather(all_but(databases, without), find)).results
     where = f"{', '.join(findings)}: " if len(findings) < len(databases) else ""
     parts = findings.values()
     arguments = _unknown_in_all([part.arguments for part in parts])
@@ -219,9 +218,7 @@ async def _about_release(
     if release is None:
         return []
     params = {"name": release, "max_rows": KNOWN_MAX_ROWS}
-    reachable = {
-        name: borrow for name, borrow in as_databases(target).items() if name not in without
-    }
+    reachable = all_but(target, without)
     gathered = await gather(
         reachable, lambda _, conn: run.rows(conn, "advising/known_releases", params)
     )

@@ -1,13 +1,13 @@
 """The causes of failures: jobs grouped by the fingerprint of their last error."""
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 from itertools import chain, zip_longest
 from typing import Final, TypedDict
 
 from awa.core.db import run
-from awa.core.db.reading import bounded
+from awa.core.db.reading import bounded, grouped
 from awa.core.db.run import Connection, Row
 from awa.core.errors import TooSlow
 from awa.core.query.filter import JobFilter
@@ -69,9 +69,7 @@ async def groups(conn: Connection, *, queue: str | None, kind: str | None) -> li
 
 def merged(rows: Iterable[Row]) -> list[Cause]:
     """Return the causes of the `groups` of one database, or of several."""
-    by_cause: dict[str, list[Row]] = defaultdict(list)
-    for row in rows:
-        by_cause[row["fingerprint"]].append(row)
+    by_cause = grouped(rows, "fingerprint")
     return ranked(map(_cause, by_cause.values()))
 
 
