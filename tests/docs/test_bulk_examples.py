@@ -94,8 +94,8 @@ def shown(monkeypatch):
     """The previews that operations and undos have returned."""
     seen, with_approval = [], previews.with_approval
 
-    async def record(*args, with_policy):
-        preview = await with_approval(*args, with_policy=with_policy)
+    async def record(*args, with_policy, **options):
+        preview = await with_approval(*args, with_policy=with_policy, **options)
         if with_policy:  # the others are internal
             seen.append(preview)
         return preview
