@@ -162,14 +162,6 @@ class Ageing:
         return AGE_MAX_LANES if has_more else int(part["changed"])
 
 
-async def age_lanes(conn: Connection, *, step_s: float | None, now: datetime | None = None) -> int:
-    """Raise the priority of lanes by one for every `step_s` seconds that their oldest job has
-    waited. Returns the number of changed lanes.
-    """
-    params = {"step_s": step_s, "now": now, "after": -1, "lanes_max": None}
-    return int((await run.rows(conn, "maintaining/age_next_lanes", params))[0]["changed"])
-
-
 async def advance_cursors(
     conn: Connection, *, max_lanes: int = ADVANCE_MAX_LANES, now: datetime | None = None
 ) -> int:
