@@ -227,7 +227,7 @@ async def test_timeout_of_the_second_count_is_reported(
     await site.enqueue(20, queue="email")
     async with browser_of(site) as browser:
         form = await form_of(browser)
-        monkeypatch.setattr("awa.batch.pages.new.submit", too_slow)
+        monkeypatch.setattr("awa.batch.pages.new.submit_request", too_slow)
         response = await browser.post("operations/new", data=form)
         assert response.status_code == 503
         assert "narrow the filter" in response.text.lower()

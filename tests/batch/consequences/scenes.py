@@ -385,6 +385,10 @@ class Ordered(Plain):
         await app.conn.execute(
             "INSERT INTO awa.queue_meta (queue, enqueue_shards) VALUES ('elsewhere', 3)"
         )
+        await app.client.pause_queue("default")  # or edits are refused
+
+    async def before_undo(self, app, places):
+        await app.client.resume_queue("default")
 
     async def is_harmed(self, app, place):
         job = await app.job(place.job)
